@@ -23,6 +23,8 @@ use rand_chacha::{
 };
 use serde::{Deserialize, Serialize};
 
+use kotoba_base::InsertAll as _;
+
 use crate::history::TrueTime;
 
 macro_rules! topics {
@@ -476,7 +478,7 @@ impl Recorded {
     #[must_use]
     pub fn new(schedule: &Schedule) -> Self {
         let numbers = schedule.choices.iter().map(|choice| ((choice.point, choice.nth), choice.number));
-        Self { numbers: Arc::new(numbers.collect()), asked: Asked::default() }
+        Self { numbers: Arc::new(numbers.insert_all()), asked: Asked::default() }
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_base::InsertAll as _;
+
 macro_rules! situations {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
         /// Something worth counting.
@@ -338,7 +340,7 @@ impl Situations {
         self.named(Situation::is_fault)
             .into_iter()
             .chain(probes.map(|((name, _), count)| (*name, *count)))
-            .collect()
+            .insert_all()
     }
 
     /// What was met besides faults, by name.
@@ -349,6 +351,6 @@ impl Situations {
 
     fn named(&self, chosen: impl Fn(Situation) -> bool) -> BTreeMap<&'static str, u64> {
         let chosen = Situation::ALL.iter().copied().filter(|situation| chosen(*situation));
-        chosen.map(|situation| (situation.name(), self.of(situation))).collect()
+        chosen.map(|situation| (situation.name(), self.of(situation))).insert_all()
     }
 }

@@ -1,5 +1,6 @@
 //! What a replica or its log counts as durable is compared with the disk at once, without waiting for a crash.
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     raft::{GroupId, HardState, Index, Position, Replica, RoleKind, SnapshotMeta},
     storage::wal::{
@@ -19,7 +20,7 @@ pub(crate) const OPTIONS: WalOptions =
 
 /// Runs the real recovery on a copy of a disk that has held the groups of `kept`.
 pub(crate) fn reopen(image: MemDisk, kept: &Kept) -> Result<(MemDisk, Recovery), Violation> {
-    let (mut writer, mut recovery) = WalWriter::open_with(image, OPTIONS, &kept.groups().collect())
+    let (mut writer, mut recovery) = WalWriter::open_with(image, OPTIONS, &kept.groups().insert_all())
         .map_err(|error| Violation::new(Check::Recovery, error.to_string()))?;
     ignore_damaged_payloads(&mut recovery);
     Ok((std::mem::take(writer.disk_mut()), recovery))

@@ -1,7 +1,6 @@
 //! At most one leader is elected in a term (Raft paper, section 5.2).
 
-use std::collections::BTreeMap;
-
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::{GroupId, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
@@ -9,7 +8,7 @@ use super::{Check, Verdict, Violation};
 /// Who led in which term.
 #[derive(Clone, Debug, Default)]
 pub struct ElectionSafety {
-    leaders: BTreeMap<(GroupId, Term), ReplicaId>,
+    leaders: HashMap<(GroupId, Term), ReplicaId>,
 }
 
 impl ElectionSafety {

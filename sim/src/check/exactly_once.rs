@@ -1,8 +1,9 @@
 //! A request takes effect once, however often it stands in the log, and every answer to it is the
 //! first one (Raft thesis, section 6.3).
 
-use std::{collections::BTreeMap, fmt::Debug};
+use std::fmt::Debug;
 
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::{GroupId, Index};
 
 use super::{Check, Verdict, Violation};
@@ -11,14 +12,14 @@ use crate::machine::Request;
 /// What each request answered when it first stood in a committed log.
 #[derive(Clone, Debug)]
 pub struct ExactlyOnce<A> {
-    first: BTreeMap<(GroupId, u32, u64), (Index, Option<A>)>,
+    first: HashMap<(GroupId, u32, u64), (Index, Option<A>)>,
     /// What each client has said it is done with, in the committed log.
-    done_below: BTreeMap<(GroupId, u32), u64>,
+    done_below: HashMap<(GroupId, u32), u64>,
 }
 
 impl<A> Default for ExactlyOnce<A> {
     fn default() -> Self {
-        Self { first: BTreeMap::new(), done_below: BTreeMap::new() }
+        Self { first: HashMap::default(), done_below: HashMap::default() }
     }
 }
 

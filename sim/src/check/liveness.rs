@@ -1,8 +1,9 @@
 //! Hosts that hold a quorum of every group and are left in peace elect, commit and answer, whatever became
 //! of the others. What was asked before does not count: it may have taken effect long ago.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::GroupId;
 
 use super::{Check, Verdict, Violation};
@@ -19,7 +20,7 @@ const ANSWERS_MIN: u64 = 2;
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
     since: TrueTime,
-    answered: BTreeMap<GroupId, Answered>,
+    answered: HashMap<GroupId, Answered>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,7 +33,7 @@ impl Liveness {
     /// A core is left alone now.
     #[must_use]
     pub fn since(now: TrueTime) -> Self {
-        Self { since: now, answered: BTreeMap::new() }
+        Self { since: now, answered: HashMap::default() }
     }
 
     /// A write was answered that was asked for then.

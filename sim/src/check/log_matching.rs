@@ -2,8 +2,7 @@
 //! section 5.3). By induction it is enough that equal positions mean equal payloads and equal
 //! predecessors.
 
-use std::collections::BTreeMap;
-
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::{
     raft::{GroupId, Index, Position, Term, TermRuns},
     storage::wal::{Entry, EntryKind},
@@ -15,7 +14,7 @@ use super::{Check, Verdict, Violation};
 /// What stands at each position that was ever appended anywhere.
 #[derive(Clone, Debug, Default)]
 pub struct LogMatching {
-    entries: BTreeMap<(GroupId, Index, Term), (Term, u64)>,
+    entries: HashMap<(GroupId, Index, Term), (Term, u64)>,
 }
 
 impl LogMatching {

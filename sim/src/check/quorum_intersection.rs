@@ -1,8 +1,7 @@
 //! Any quorum of a configuration shares a voter with any quorum of the one before it (Raft thesis,
 //! section 4.1): else two leaders could decide without knowing of each other.
 
-use std::collections::BTreeMap;
-
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::{Configuration, GroupId, Index, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
@@ -10,7 +9,7 @@ use super::{Check, Verdict, Violation};
 /// The configurations of every log, by their entries.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumIntersection {
-    known: BTreeMap<(GroupId, Index, Term), Configuration>,
+    known: HashMap<(GroupId, Index, Term), Configuration>,
 }
 
 impl QuorumIntersection {

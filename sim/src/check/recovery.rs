@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     raft::{BootEpoch, GroupId, HardState, Index, Position, SnapshotMeta, Term},
     storage::wal::{Disk, EntryIndex, GroupWrite, Place, RecoveredGroup, Recovery, WalWriter},
@@ -71,7 +72,7 @@ impl Kept {
             let (hard_state, start, index) = writer.durable(group)?;
             Some((group, Durable { hard_state, start: start.clone(), entries: index.clone() }))
         });
-        Self { groups: durable.collect() }
+        Self { groups: durable.insert_all() }
     }
 
     /// What a restart found is what is held from now on; of damaged groups, what was held before.

@@ -1,8 +1,9 @@
 //! Who leads was voted for by a majority of the configuration in force, and in the middle of a change of
 //! several voters by one of each half (Raft paper, section 5.2; thesis, 4.3).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::{Ballot, Body, Configuration, GroupId, Message, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
@@ -10,7 +11,7 @@ use super::{Check, Verdict, Violation};
 /// Who voted for whom.
 #[derive(Clone, Debug, Default)]
 pub struct VoteQuorum {
-    voters: BTreeMap<(GroupId, Term, ReplicaId), BTreeSet<ReplicaId>>,
+    voters: HashMap<(GroupId, Term, ReplicaId), BTreeSet<ReplicaId>>,
 }
 
 impl VoteQuorum {

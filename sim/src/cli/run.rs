@@ -8,6 +8,8 @@ use std::{
 
 use serde::Serialize;
 
+use kotoba_base::InsertAll as _;
+
 use super::{
     CommandError, Seeds,
     budget::Budget,
@@ -134,7 +136,7 @@ pub(super) fn outcome_in_world(subject: &Subject, source: Box<dyn Source>) -> Ou
     let began = cpu_time();
     let outcome = subject.machine().run(source, subject.setup());
     let owned = |counts: BTreeMap<&str, u64>| {
-        counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect()
+        counts.into_iter().map(|(name, count)| (name.to_owned(), count)).insert_all()
     };
     Outcome {
         failure: outcome.violation.map(Into::into),
@@ -203,7 +205,7 @@ struct Tally<'a> {
 impl<'a> Tally<'a> {
     fn new(arguments: &'a Arguments, engine: Engine, progress: Progress) -> Self {
         let mut expected: BTreeMap<&str, u64> =
-            coverage::thresholds(&arguments.subject, engine).into_iter().collect();
+            coverage::thresholds(&arguments.subject, engine).into_iter().insert_all();
         expected.extend(arguments.require.iter().map(|name| (name.as_str(), 0)));
         Self { arguments, engine, expected, report: Report::default(), progress }
     }

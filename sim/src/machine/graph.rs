@@ -12,6 +12,7 @@ pub use plain::PlainGraph;
 use std::{fmt, io::Cursor};
 
 use bytes::{Bytes, BytesMut};
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     FeatureLevel,
     graph::{
@@ -230,6 +231,6 @@ fn found(entity: read::Entity) -> Found {
         version: entity.version,
         life: entity.generation.0,
         deleted: entity.deleted,
-        properties: properties.collect(),
+        properties: properties.insert_all(),
     }
 }

@@ -9,6 +9,7 @@ use std::{
     sync::LazyLock,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     FeatureLevel,
     placement::{
@@ -107,7 +108,7 @@ pub struct UpgradeAnswer {
 
 impl Default for Cluster {
     fn default() -> Self {
-        let directories = (1..=u64::from(FIRST_NODES)).map(|peer| (peer, Directory::default())).collect();
+        let directories = (1..=u64::from(FIRST_NODES)).map(|peer| (peer, Directory::default())).insert_all();
         Self { group: GENESIS.clone(), released: GENESIS.clone(), directories, seen: Seen::default() }
     }
 }

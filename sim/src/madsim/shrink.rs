@@ -8,6 +8,8 @@
 
 use std::collections::BTreeSet;
 
+use kotoba_base::InsertAll as _;
+
 use crate::choice::{Choice, Pace, Schedule, Topic};
 
 /// What came of trying choices.
@@ -49,7 +51,7 @@ pub fn parts(schedule: &Schedule) -> usize {
 }
 
 fn parts_of(schedule: &Schedule) -> BTreeSet<Part> {
-    schedule.choices.iter().filter_map(part_of).collect()
+    schedule.choices.iter().filter_map(part_of).insert_all()
 }
 
 /// Makes choices fewer that fail `check`, in at most `runs` runs. Returns them and how many runs it

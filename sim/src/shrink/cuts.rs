@@ -5,6 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use kotoba_base::InsertAll as _;
+
 use super::{Key, key};
 use crate::choice::{Choice, Pace, Topic};
 
@@ -50,7 +52,7 @@ pub(super) fn lesser_halves(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
         let mut length = own.len();
         while length >= HALVED_MIN && *topic != Topic::Profile {
             length /= 2;
-            cuts.push(own[..length].iter().map(|choice| key(choice)).collect());
+            cuts.push(own[..length].iter().map(|choice| key(choice)).insert_all());
             if cuts.len() > 3 * Topic::ALL.len() {
                 break;
             }
@@ -65,7 +67,7 @@ const HALVED_MIN: usize = 32;
 /// how the run got there.
 pub(super) fn pieces(choices: &[Choice], pieces: usize) -> Vec<BTreeSet<Key>> {
     let size = choices.len().div_ceil(pieces.max(1)).max(1);
-    choices.rchunks(size).map(|piece| piece.iter().map(key).collect()).collect()
+    choices.rchunks(size).map(|piece| piece.iter().map(key).insert_all()).collect()
 }
 
 /// Each choice of a topic by itself; the last ones first.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kotoba_base::InsertAll as _;
+
 use crate::choice::{Choice, Pace, Point, Seeded, Source, Topic};
 
 /// The choices that are made once are those of another run; those of its topics are drawn; the rest
@@ -26,9 +28,9 @@ impl Redraw {
                 .iter()
                 .filter(is_once)
                 .map(|choice| ((choice.point, choice.nth), choice.number))
-                .collect(),
+                .insert_all(),
             asked: BTreeMap::new(),
-            topics: choices.iter().map(|choice| choice.point.topic).collect(),
+            topics: choices.iter().map(|choice| choice.point.topic).insert_all(),
             luck: Seeded::new(salt),
             thin,
         }

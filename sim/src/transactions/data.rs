@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::graph::{
     Block, Cid, EdgeBlock, Generation, Marks, NodeBlock, Properties, Value, VersionBlock,
     mvcc::{ValueHash, brief},
@@ -44,7 +45,7 @@ impl Scalar {
     pub(crate) fn of_hash(hash: &ValueHash) -> Option<Self> {
         static VALUES: LazyLock<BTreeMap<ValueHash, Scalar>> = LazyLock::new(|| {
             let all = (0..=u8::MAX).flat_map(|number| [Scalar::Int(number), Scalar::Date(number)]);
-            all.map(|value| (value.hash(), value)).collect()
+            all.map(|value| (value.hash(), value)).insert_all()
         });
         VALUES.get(hash).copied()
     }
@@ -76,13 +77,13 @@ impl Content {
             _ => None,
         };
         Self {
-            labels: LABELS.into_iter().filter(|label| marks.labels.contains(*label)).collect(),
-            properties: PROPERTIES.into_iter().filter_map(|name| Some((name, scalar(name)?))).collect(),
+            labels: LABELS.into_iter().filter(|label| marks.labels.contains(*label)).insert_all(),
+            properties: PROPERTIES.into_iter().filter_map(|name| Some((name, scalar(name)?))).insert_all(),
         }
     }
 
     pub(crate) fn stored(&self) -> (Properties, Marks) {
-        let labels = self.labels.iter().map(|&label| label.to_owned()).collect();
+        let labels = self.labels.iter().map(|&label| label.to_owned()).insert_all();
         let (mut properties, mut marks) = (Properties::new(), Marks { labels, ..Marks::default() });
         for (&name, scalar) in &self.properties {
             let (value, kind) = scalar.stored();

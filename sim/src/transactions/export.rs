@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::graph::{Change, Cid};
 use serde::Serialize;
 
@@ -54,7 +55,7 @@ pub(super) fn json_lines(history: &History) -> Vec<u8> {
             ended: operation.reply.map(|reply| reply.time),
             reads: found
                 .map(|found| (number(Cid::from_digest(found.identity)), value(&found.version)))
-                .collect(),
+                .insert_all(),
             writes: writes(operation).into_iter().map(|(entity, _)| number(entity)).collect(),
             done: operation.reply.map(|reply| reply.decision.is_some()),
             target: single.and_then(|single| single.target).map(|(target, _)| number(target)),

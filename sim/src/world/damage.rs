@@ -4,11 +4,13 @@
 //! host must say that it is damaged. Terms and votes are written twice, so that one copy may be
 //! damaged on any host at any time.
 
-use kotoba_db_cluster::host::engine::log_id;
-use kotoba_db_cluster::storage::wal::{
-    MemDisk, ReadDisk,
-    codec::{ALIGNMENT, Mark, Seal},
-    recovery::{segment_name, segment_of},
+use kotoba_db_cluster::{
+    host::engine::log_id,
+    storage::wal::{
+        MemDisk, ReadDisk,
+        codec::{ALIGNMENT, Mark, Seal},
+        recovery::{segment_name, segment_of},
+    },
 };
 
 use super::{

@@ -61,6 +61,7 @@ use std::{
     ops::Bound,
 };
 
+use kotoba_base::hashed::{HashMap, HashSet};
 use kotoba_db_cluster::{
     multiraft::NodeInput,
     raft::{Configuration, ConfigurationEntry, GroupId, Index, Input, PeerId, ReplicaId, Term},
@@ -117,7 +118,7 @@ struct Checks<A> {
     losses: Losses,
     exactly_once: ExactlyOnce<A>,
     /// By host.
-    pre_votes: BTreeMap<(usize, GroupId), PreVote>,
+    pre_votes: HashMap<(usize, GroupId), PreVote>,
     /// What left since the last message arrived.
     said: Said,
 }
@@ -148,36 +149,36 @@ pub struct World<M: StateMachine> {
     network: Network,
     clients: Clients<M>,
     /// The host each data directory is, or was, on.
-    peers: BTreeMap<PeerId, usize>,
+    peers: HashMap<PeerId, usize>,
     peers_minted: u64,
     /// Replica numbers used up, and where each replica lives.
-    replicas: BTreeMap<GroupId, u64>,
+    replicas: HashMap<GroupId, u64>,
     places: BTreeMap<GroupId, Vec<(ReplicaId, PeerId)>>,
     /// Replicas of which no table of routes tells any more.
-    unlisted: BTreeSet<(GroupId, ReplicaId)>,
+    unlisted: HashSet<(GroupId, ReplicaId)>,
     /// Replicas that hibernate under a leader that leads no more, and since when.
-    orphans: BTreeMap<(usize, GroupId), TrueTime>,
+    orphans: HashMap<(usize, GroupId), TrueTime>,
     /// When connections were last reported as closed ahead of what came over them.
-    closed: BTreeMap<u32, TrueTime>,
+    closed: HashMap<u32, TrueTime>,
     /// The last acknowledgement of each replica to whoever leads, and when it was sent, where disks lose something.
-    acknowledged: BTreeMap<(GroupId, ReplicaId), (TrueTime, packet::Packet)>,
+    acknowledged: HashMap<(GroupId, ReplicaId), (TrueTime, packet::Packet)>,
     /// Replicas of which the disk has lost something that they had acknowledged.
-    forgetful: BTreeSet<(GroupId, ReplicaId)>,
+    forgetful: HashSet<(GroupId, ReplicaId)>,
     genesis: BTreeMap<GroupId, Configuration>,
     /// The voters each group shall have.
     wanted: BTreeMap<GroupId, Vec<ReplicaId>>,
     /// The members in force at each host.
-    configurations: BTreeMap<(usize, GroupId), ConfigurationEntry>,
+    configurations: HashMap<(usize, GroupId), ConfigurationEntry>,
     /// The members of each group that may be in force.
     in_force: BTreeMap<GroupId, InForce>,
     /// What lost directories held; none where that was damaged: nobody can tell.
-    lost: BTreeMap<(GroupId, ReplicaId), Option<Kept>>,
+    lost: HashMap<(GroupId, ReplicaId), Option<Kept>>,
     /// Who was elected last.
-    leaders: BTreeMap<GroupId, (usize, Term)>,
+    leaders: HashMap<GroupId, (usize, Term)>,
     ledgers: BTreeMap<GroupId, Ledger<M>>,
     /// What leaders have decided to be committed: looked at when it is decided, because a directory
     /// that is lost later takes its copy with it.
-    decided: BTreeMap<GroupId, Index>,
+    decided: HashMap<GroupId, Index>,
     checks: Checks<M::Answer>,
     situations: Situations,
     trace: Trace,
@@ -217,23 +218,23 @@ impl<M: StateMachine> World<M> {
             wakes: Vec::new(),
             network: Network::new((profile.hosts + spare) as usize),
             clients: Clients::new(profile.clients),
-            peers: BTreeMap::new(),
+            peers: HashMap::default(),
             peers_minted: 0,
-            replicas: BTreeMap::new(),
+            replicas: HashMap::default(),
             places: BTreeMap::new(),
-            unlisted: BTreeSet::new(),
-            orphans: BTreeMap::new(),
-            closed: BTreeMap::new(),
-            acknowledged: BTreeMap::new(),
-            forgetful: BTreeSet::new(),
+            unlisted: HashSet::default(),
+            orphans: HashMap::default(),
+            closed: HashMap::default(),
+            acknowledged: HashMap::default(),
+            forgetful: HashSet::default(),
             genesis: BTreeMap::new(),
             wanted: BTreeMap::new(),
-            configurations: BTreeMap::new(),
+            configurations: HashMap::default(),
             in_force: BTreeMap::new(),
-            lost: BTreeMap::new(),
-            leaders: BTreeMap::new(),
+            lost: HashMap::default(),
+            leaders: HashMap::default(),
             ledgers: BTreeMap::new(),
-            decided: BTreeMap::new(),
+            decided: HashMap::default(),
             checks: Checks {
                 election_safety: ElectionSafety::default(),
                 vote_quorum: VoteQuorum::default(),
@@ -243,7 +244,7 @@ impl<M: StateMachine> World<M> {
                 resending: Resending::default(),
                 losses: Losses::default(),
                 exactly_once: ExactlyOnce::default(),
-                pre_votes: BTreeMap::new(),
+                pre_votes: HashMap::default(),
                 said: Said::default(),
             },
             situations: Situations::default(),

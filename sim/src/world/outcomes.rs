@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::{
     host::{RequestError, Response, engine::Step},
     multiraft::NodeInput,
@@ -41,7 +42,7 @@ pub(crate) struct Tickets {
     /// Whether that input proposes commands.
     proposing: bool,
     /// Reads that the core has not answered, and what was committed when each began.
-    reads: BTreeMap<(GroupId, ReadId), (TicketId, Index)>,
+    reads: HashMap<(GroupId, ReadId), (TicketId, Index)>,
     /// Reads by the index that they wait for.
     confirmed: BTreeSet<(GroupId, Index, TicketId)>,
     /// The newest proposal at each index.

@@ -11,10 +11,13 @@ extern crate std;
 pub mod bounds;
 #[cfg(feature = "std")]
 pub mod hashed;
+mod insert_all;
 pub mod level;
 pub mod limits;
 #[cfg(kotoba_mutants)]
 pub mod mutants;
+
+pub use self::insert_all::InsertAll;
 
 /// The last arm of a `match` that lists every variant of another internal crate's `#[non_exhaustive]` enum.
 ///

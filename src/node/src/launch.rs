@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::future::join;
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     placement::{Incarnation, MetaGroup, MetaState, TimeAnchors, health::Detector},
     raft::{GroupId, PeerId, Term},
@@ -141,7 +142,7 @@ impl<S: GraphStore> DiskState<S> {
         let disk = OsDisk::open(&log_dir)?.with_reserve(tuning.log.disk_reserve_bytes);
         let known = machine::stored_meta(&store)?;
         let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
-        let living = living.map(|(group, _)| group).collect();
+        let living = living.map(|(group, _)| group).insert_all();
         let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
         if !first_state::is_there(data_dir)? {
             first_state::begin(&store, &mut writer, membership, &first, first_state::empty)?;
@@ -151,7 +152,7 @@ impl<S: GraphStore> DiskState<S> {
         }
         watcher::recovered(&recovery);
         finish_installs(&store, &recovery, &data_dir.join("snapshots"))?;
-        let begun = first.state().map.replicas_of(membership.peer).collect();
+        let begun = first.state().map.replicas_of(membership.peer).insert_all();
         // One that has just joined was told a state that its own replica may not have arrived at.
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{
         Duty, MetaState,
@@ -93,12 +93,12 @@ impl Monitor {
         });
         let flushes = shared.flushes.take_sample();
         Measurements {
-            links: links.collect(),
+            links: links.insert_all(),
             voters: meta
                 .active()
                 .filter(|(_, member)| member.duty != Duty::Learn)
                 .map(|(peer, _)| peer)
-                .collect(),
+                .insert_all(),
             disk: if shared.disk_full.load(Relaxed) { DiskSample::Full } else { flushes },
             scheduling_delay,
             knows_meta_leader: self.handle.hint(GroupId::META).is_some_and(|hint| hint.leader().is_some()),

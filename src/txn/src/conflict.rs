@@ -17,6 +17,8 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use kotoba_base::InsertAll as _;
+
 /// Keys that are kept of one predicate.
 const KEYS_MAX: usize = 8;
 
@@ -114,7 +116,7 @@ impl Predicates {
 
 impl<'a> FromIterator<&'a [ConflictKey]> for Predicates {
     fn from_iter<I: IntoIterator<Item = &'a [ConflictKey]>>(predicates: I) -> Self {
-        Self(predicates.into_iter().map(|predicate| normalized(predicate.to_vec())).collect())
+        Self(predicates.into_iter().map(|predicate| normalized(predicate.to_vec())).insert_all())
     }
 }
 

@@ -12,6 +12,7 @@ use alloc::{
     vec::Vec,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::GroupId;
 
 use super::{Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp};
@@ -192,7 +193,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, primary, writes, reads } = plan;
         let parts = writes.into_iter().map(|(partition, writes)| (partition, Part::new(writes, staging)));
-        let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).collect();
+        let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).insert_all();
         assert!(parts.contains_key(&primary), "the primary is a partition with writes");
         let bytes: usize = parts.values().flat_map(|part| &part.chunks).map(|chunk| chunk.bytes).sum();
         let is_split = parts.values().any(|part| part.chunks.len() > 1);

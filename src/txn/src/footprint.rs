@@ -4,6 +4,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
+use kotoba_base::InsertAll as _;
+
 use super::{ConflictKey, Predicate};
 
 /// Predicates, and written entities, beyond which a footprint keeps only its broad keys.
@@ -44,7 +46,7 @@ impl Footprint {
         }
         if self.writes.len() < PREDICATES_MAX {
             let kept = keys.iter().copied().filter(|key| !self.has_coarse_writes || !key.is_narrow());
-            self.writes.insert(kept.take(KEYS_MAX).collect());
+            self.writes.insert(kept.take(KEYS_MAX).insert_all());
         }
     }
 

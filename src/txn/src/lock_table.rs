@@ -11,6 +11,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use kotoba_base::InsertAll as _;
+
 use super::{Attempt, ConflictKey, Footprint};
 
 /// How long a key stays hot after contention on it. It outlasts the first pauses of a driver's retries.
@@ -86,7 +88,7 @@ impl LockTable {
     #[must_use]
     pub fn hot_keys(&mut self, now: Duration) -> HotKeys {
         self.hot.retain(|_, heat| heat.until > now);
-        HotKeys(self.hot.iter().map(|(key, heat)| (*key, heat.is_read_for_update)).collect())
+        HotKeys(self.hot.iter().map(|(key, heat)| (*key, heat.is_read_for_update)).insert_all())
     }
 
     /// Requests a lock, or repeats the request. An owner that asks for another footprint keeps its place in the queue.

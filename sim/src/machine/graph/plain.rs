@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::graph::{Cid, Generation, Properties, VersionBlock};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -97,7 +98,7 @@ impl Lives {
             previous: self.version(),
             generation: Generation(self.life),
             deleted: self.deleted,
-            properties: properties.collect::<Properties>(),
+            properties: properties.insert_all::<Properties>(),
         };
         let version = Cid::of(&block.encode().expect("numbers have a block"));
         self.versions.push(version);
@@ -160,7 +161,7 @@ impl PlainGraph {
             version: lives.version(),
             life: lives.life,
             deleted: self.is_over(entity, lives),
-            properties: properties.collect(),
+            properties: properties.insert_all(),
         }
     }
 

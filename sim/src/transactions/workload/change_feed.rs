@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     graph::{
         Cid,
@@ -154,7 +155,7 @@ impl Mirror {
         let visible = self.entities.values().filter(is_visible);
         visible
             .map(|(found, _)| (Cid::from_digest(found.identity), Cid::from_digest(found.version)))
-            .collect()
+            .insert_all()
     }
 
     fn compare(&self, stored: &Self) -> Verdict {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_base::InsertAll as _;
 use kotoba_db_cluster::{
     graph::{
         Cid, Generation, conflict,
@@ -78,7 +79,7 @@ impl<'c> Transaction<'c> {
     /// Declares that the client looks at no other properties of what it reads. Its updates keep the others, like `SET`.
     pub(super) fn only_looks_at(&mut self, names: Vec<Name>) {
         self.reads.properties =
-            PropertySet::Named(names.iter().map(|name| conflict::property(name)).collect());
+            PropertySet::Named(names.iter().map(|name| conflict::property(name)).insert_all());
         self.client.record(self.id, |operation| operation.properties = Some(names));
     }
 

@@ -9,7 +9,7 @@ use alloc::{
 };
 use core::cmp::Reverse;
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{MetaState, PartitionMap};
@@ -23,7 +23,7 @@ struct Shares(BTreeMap<PeerId, BTreeSet<usize>>);
 
 impl Shares {
     fn empty(peers: impl Iterator<Item = PeerId>) -> Self {
-        Self(peers.map(|peer| (peer, BTreeSet::new())).collect())
+        Self(peers.map(|peer| (peer, BTreeSet::new())).insert_all())
     }
 
     fn of(&mut self, peer: PeerId) -> &mut BTreeSet<usize> {
@@ -98,7 +98,7 @@ pub fn preferred_leaders(
         if willing.is_empty() { voters().take(1).collect() } else { willing }
     };
     let first = map.groups.iter().filter_map(|group| Some((group.group, *candidates_of(group).first()?)));
-    let mut leaders: BTreeMap<_, _> = first.collect();
+    let mut leaders: BTreeMap<_, _> = first.insert_all();
     if !is_balanced(map, level) {
         return leaders;
     }

@@ -14,7 +14,10 @@ use alloc::{
 };
 use core::fmt;
 
-use kotoba_base::limits::{MEMBERS_MAX, PARTITIONS_MAX};
+use kotoba_base::{
+    InsertAll as _,
+    limits::{MEMBERS_MAX, PARTITIONS_MAX},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -174,7 +177,7 @@ impl MetaState {
             return Err("a replica should live in a member that does not count any more");
         }
         let desired = group.desired();
-        let changing: BTreeSet<_> = group.changing.iter().collect();
+        let changing: BTreeSet<_> = group.changing.iter().insert_all();
         if changing.len() < group.changing.len()
             || !changing.iter().all(|replica| desired.is_member(**replica))
         {

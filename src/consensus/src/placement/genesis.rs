@@ -10,7 +10,7 @@ use alloc::{
 };
 use core::fmt;
 
-use kotoba_base::limits::PARTITIONS_MAX;
+use kotoba_base::{InsertAll as _, limits::PARTITIONS_MAX};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
@@ -96,7 +96,7 @@ impl MetaState {
         let ring = HashRing::of(sorted.iter().map(|member| member.node_id.clone()))
             .expect("names and their number were checked");
         let peers: BTreeMap<&NodeId, PeerId> =
-            (1..).map(PeerId).zip(&sorted).map(|(peer, member)| (&member.node_id, peer)).collect();
+            (1..).map(PeerId).zip(&sorted).map(|(peer, member)| (&member.node_id, peer)).insert_all();
 
         let mut mint = Mint { next: 1, peers: &peers };
         let followers = ring.nodes_for_key(META_RING_KEY, sorted.len());
@@ -110,7 +110,7 @@ impl MetaState {
             cluster_id: cluster_id(&sorted),
             next_replica: mint.next,
             next_peer: sorted.len() as u64 + 1,
-            members: (1..).map(PeerId).zip(sorted.into_iter().map(Member::first)).collect(),
+            members: (1..).map(PeerId).zip(sorted.into_iter().map(Member::first)).insert_all(),
             announced: BTreeMap::new(),
             map: PartitionMap { epoch: 1, partition_count, groups },
             replication_factor,

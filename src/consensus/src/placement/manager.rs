@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use kotoba_base::{level::FeatureLevel, limits::VIRTUAL_NODES};
+use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::VIRTUAL_NODES};
 
 use super::{HashRing, MetaState, NodeId, PartitionId, Plan, RingError, partition_of};
 use crate::raft::PeerId;
@@ -191,7 +191,7 @@ impl PartitionManager {
     /// How evenly the replicas are spread.
     pub async fn get_distribution_stats(&self) -> DistributionStats {
         let view = self.read();
-        let mut loads: BTreeMap<NodeId, usize> = view.nodes().map(|node| (node.clone(), 0)).collect();
+        let mut loads: BTreeMap<NodeId, usize> = view.nodes().map(|node| (node.clone(), 0)).insert_all();
         for partition in view.partitions() {
             for node in view.replicas(partition) {
                 *loads.entry(node).or_default() += 1;
@@ -303,8 +303,8 @@ impl Decided {
         });
         Self {
             epoch: state.map.epoch,
-            members: state.active().map(|(_, member)| member.node.clone()).collect(),
-            voting: state.voting().map(|(_, member)| member.node.clone()).collect(),
+            members: state.active().map(|(_, member)| member.node.clone()).insert_all(),
+            voting: state.voting().map(|(_, member)| member.node.clone()).insert_all(),
             partitions: partitions.collect(),
             targets: Vec::new(),
             absent: BTreeSet::new(),

@@ -8,7 +8,7 @@
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::fmt;
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -317,7 +317,7 @@ impl MetaGroup {
                 let ((level, numbers, registers, absent), state): ((_, _, _, Vec<PeerId>), _) =
                     postcard::take_from_bytes(body).map_err(malformed)?;
                 let group = Self::new(MetaState::decode(state)?, level).with(numbers, registers);
-                let group = group.with_absent(absent.iter().copied().collect());
+                let group = group.with_absent(absent.iter().copied().insert_all());
                 if absent.is_empty() || !group.absent.iter().eq(&absent) {
                     return Err(DecodeError::Contradiction("the list of absent members is empty or invalid"));
                 }

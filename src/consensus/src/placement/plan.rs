@@ -15,7 +15,7 @@ use alloc::{
     vec::Vec,
 };
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
@@ -65,7 +65,7 @@ impl<'a> Plan<'a> {
     pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
         let names = state.voting().map(|(_, member)| member.node.clone());
         let ring = HashRing::of(names).expect("members have valid names and are few enough");
-        let peers = state.voting().map(|(peer, member)| (&member.node, peer)).collect();
+        let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
         Self { state, ring, peers, learners, absent: absent.clone(), balanced: Vec::new() }
@@ -92,7 +92,7 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn next_commands(&self) -> Vec<MetaCommand> {
         let mut moves: BTreeMap<PeerId, usize> =
-            self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).collect();
+            self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).insert_all();
         let mut commands = Vec::new();
         for group in &self.state.map.groups {
             let target = self.target(group.group);
@@ -121,7 +121,7 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn outstanding(&self) -> BTreeMap<PeerId, Outstanding> {
         let mut outstanding: BTreeMap<PeerId, Outstanding> =
-            self.state.active().map(|(peer, _)| (peer, Outstanding::default())).collect();
+            self.state.active().map(|(peer, _)| (peer, Outstanding::default())).insert_all();
         for group in self.state.map.partitions() {
             let Target { voters, learners } = self.target(group.group);
             let holds = |places: &[ReplicaPlace], peer: PeerId| {
@@ -187,7 +187,7 @@ impl Plan<'_> {
         // A drain that is under way must wait for an absent member rather than give up a copy.
         let spare = self.peers.len().saturating_sub(copies.min(self.state.replication_factor as usize));
         let others = self.peers.values().filter(|peer| self.absent.contains(peer) && !holders.contains(peer));
-        let mut excluded: BTreeSet<_> = others.copied().take(spare).collect();
+        let mut excluded: BTreeSet<_> = others.copied().take(spare).insert_all();
         for peer in holders {
             let before = self.spread(&excluded, copies);
             if excluded.insert(peer) && self.spread(&excluded, copies) != before {

@@ -17,6 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     placement::{MetaGroup, MetaState, PartitionId, Registers},
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
@@ -235,7 +236,7 @@ impl Survivors {
     fn open(directories: &[PathBuf]) -> Result<Self, ClusterError> {
         let survivors = directories.iter().map(|dir| Survivor::open(dir)).collect::<Result<Vec<_>, _>>()?;
         let clusters: BTreeMap<_, _> =
-            survivors.iter().map(|survivor| (survivor.meta.cluster_id, &survivor.dir)).collect();
+            survivors.iter().map(|survivor| (survivor.meta.cluster_id, &survivor.dir)).insert_all();
         let mut clusters = clusters.values();
         if let (Some(one), Some(other)) = (clusters.next(), clusters.next()) {
             let what = format!("{} and {} are of different clusters", one.display(), other.display());

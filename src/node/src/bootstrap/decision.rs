@@ -5,6 +5,7 @@ use std::{
     fmt,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::placement::{ClusterId, GenesisMember, Incarnation, NodeId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
@@ -38,7 +39,7 @@ impl Plan {
         partition_count: u32,
         replication_factor: u32,
     ) -> Self {
-        let peers: BTreeSet<String> = peers.into_iter().filter(|peer| *peer != address).collect();
+        let peers: BTreeSet<String> = peers.into_iter().filter(|peer| *peer != address).insert_all();
         let peers = peers.into_iter().collect();
         Self {
             address,
@@ -53,7 +54,7 @@ impl Plan {
     /// Also says who is expected at which address.
     #[must_use]
     pub fn expecting(mut self, nodes: impl IntoIterator<Item = (String, NodeId)>) -> Self {
-        self.expected = nodes.into_iter().collect();
+        self.expected = nodes.into_iter().insert_all();
         self
     }
 
@@ -158,7 +159,7 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
         return Decision::Refuse(Reason::new(ErrorCode::NodeIdMismatch, what));
     }
     let clusters: BTreeMap<ClusterId, &PeerCluster> =
-        hellos().filter_map(|hello| hello.cluster.as_ref()).map(|c| (c.cluster_id, c)).collect();
+        hellos().filter_map(|hello| hello.cluster.as_ref()).map(|c| (c.cluster_id, c)).insert_all();
     match clusters.len() {
         0 if plan.is_tie_breaker => {
             let what = "none of the peers answers from a cluster, and a tie-breaker begins none: start them without its address";

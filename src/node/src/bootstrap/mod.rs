@@ -45,6 +45,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::GRPC_MESSAGE_BYTES_MAX};
 use kotoba_db_cluster_proto::v1::{
     self, cluster_service_client::ClusterServiceClient, peer_service_client::PeerServiceClient,
 };
@@ -56,7 +57,6 @@ use tonic::Status;
 
 pub use decision::Plan;
 pub(crate) use decision::{Answer, Decision, Own, Reason, Resumption, decide, resume};
-use kotoba_base::{level::FeatureLevel, limits::GRPC_MESSAGE_BYTES_MAX};
 use kotoba_consensus::{
     placement::{ClusterId, Incarnation, MetaGroup, NodeId},
     raft::PeerId,
@@ -168,7 +168,7 @@ pub async fn come_back(
     addresses: impl IntoIterator<Item = &str>,
 ) -> Result<(), ClusterError> {
     let own = Own { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
-    let asked: BTreeSet<&str> = addresses.into_iter().filter(|address| *address != plan.address).collect();
+    let asked: BTreeSet<&str> = addresses.into_iter().filter(|address| *address != plan.address).insert_all();
     let answers = Rounds::new(asked, connector).ask_all(hello).await;
     match resume(&own, membership, plan, &answers) {
         Resumption::Go(doubts) => {
@@ -236,7 +236,7 @@ struct Rounds<'a> {
 impl<'a> Rounds<'a> {
     fn new<'b>(addresses: impl IntoIterator<Item = &'b str>, connector: &'a Connector) -> Self {
         let channel = |address: &str| (address.to_owned(), connector.channel(address));
-        let channels = addresses.into_iter().map(channel).collect();
+        let channels = addresses.into_iter().map(channel).insert_all();
         Self { connector, channels }
     }
 

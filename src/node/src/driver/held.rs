@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     multiraft::Node,
     placement::{MemberStatus, MetaState},
@@ -60,7 +60,7 @@ impl Held {
             // The node is about to hear that it does not count; what it holds may be looked at.
             return Ok(());
         }
-        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).collect();
+        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
         let ended: Vec<_> =
             recovery.groups.keys().copied().filter(|group| !living.contains_key(group)).collect();
         if !ended.is_empty() {
@@ -95,7 +95,7 @@ impl Held {
             let position = stored.get(&group)?.within(replica, recovery.groups.get(&group)?)?;
             Some((group, CommitPoint { replica, position }))
         });
-        (files, checked.collect())
+        (files, checked.insert_all())
     }
 
     /// Restarts every replica of this node from what its disk holds.
@@ -110,7 +110,7 @@ impl Held {
     ) -> Result<(Node, Vec<HeldGroup>), ClusterError> {
         let mut node = Node::new();
         let mut groups = Vec::new();
-        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).collect();
+        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
         if recovery.groups.is_empty() {
             let what = format!("the log is empty, but this node took part in {} groups", living.len());
             return Err(ClusterError::new(ErrorCode::DataDirDamaged, what));

@@ -44,7 +44,7 @@ pub(crate) use clock::Clock;
 pub(crate) use commits::CommitRecorder;
 use groups::GroupState;
 use intake::{Intake, Turn};
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{hashed::HashMap, level::FeatureLevel};
 use kotoba_consensus::{
     multiraft::{Node, NodeInput},
     placement::{MetaState, balance::preferred_leaders},
@@ -182,7 +182,7 @@ pub(crate) struct Driver<V> {
     writes: Vec<GroupWrite>,
     submitting: Vec<Submitted>,
     /// What each submission holds, in order.
-    submitted: BTreeMap<u64, Vec<Submitted>>,
+    submitted: HashMap<u64, Vec<Submitted>>,
     next_submission: u64,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
@@ -261,7 +261,7 @@ impl<V: Send + 'static> Driver<V> {
             barrier: Index::ZERO,
             writes: Vec::new(),
             submitting: Vec::new(),
-            submitted: BTreeMap::new(),
+            submitted: HashMap::default(),
             next_submission: 0,
             meta,
             housekeeping: housekeeping::Schedule::default(),

@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     multiraft::Routes,
     placement::{MemberStatus, MetaState},
@@ -34,7 +35,7 @@ impl<V: Send + 'static> Driver<V> {
         let own = self.shared.peer;
         let counts = meta.members.get(&own).is_some_and(|member| member.status == MemberStatus::Active);
         if counts {
-            let living: BTreeMap<GroupId, ReplicaId> = meta.map.living_at(own).collect();
+            let living: BTreeMap<GroupId, ReplicaId> = meta.map.living_at(own).insert_all();
             let gone = |(group, state): &(&GroupId, &GroupState)| living.get(*group) != Some(&state.id);
             let gone: Vec<GroupId> = self.groups.iter().filter(gone).map(|(&group, _)| group).collect();
             gone.into_iter().for_each(|group| self.end_replica(group));
@@ -50,7 +51,7 @@ impl<V: Send + 'static> Driver<V> {
         let is_news = |(group, id): &(GroupId, ReplicaId)| {
             *group != GroupId::META && self.groups.get(group).is_none_or(|state| state.id != *id)
         };
-        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_news).collect();
+        self.forgotten = meta.map.living_at(self.shared.peer).filter(is_news).insert_all();
         self.adopt_meta(meta);
     }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{
         NODES_MAX,
@@ -103,7 +103,7 @@ impl Peers {
         let up = if members.level >= FeatureLevel::CATALOGUE { Link::Up } else { Link::UpWithoutGossip };
         let link = |member: &Member| if member.queue.is_connected() { up } else { Link::Down };
         (!members.closed)
-            .then(|| members.by_peer.iter().map(|(&peer, member)| (peer, link(member))).collect())
+            .then(|| members.by_peer.iter().map(|(&peer, member)| (peer, link(member))).insert_all())
     }
 
     fn log_changes(&self, before: &BTreeMap<PeerId, MemberLiveness>) {

@@ -41,6 +41,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::TUNNELS_MAX};
 use kotoba_db_cluster_proto::v1;
 use tokio::{
     runtime::Handle,
@@ -57,7 +58,6 @@ pub(crate) use hello::{
 };
 pub use hello::{GoneReason, LocalHello, PROTOCOL_VERSION};
 pub use inbound::PeerServer;
-use kotoba_base::{level::FeatureLevel, limits::TUNNELS_MAX};
 use kotoba_consensus::{
     placement::{
         ADDRESS_BYTES_MAX, ClusterId, MetaState, NodeId,
@@ -263,7 +263,7 @@ impl Peers {
             let reason = GoneReason::of(member.status)?;
             Some((peer, Gone { incarnation: member.incarnation, reason }))
         });
-        self.set_members(state.active().map(record), gone.collect());
+        self.set_members(state.active().map(record), gone.insert_all());
     }
 
     /// The other members; this node itself is left out. And the data directories that do not count any more.

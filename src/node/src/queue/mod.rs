@@ -23,6 +23,10 @@ use std::{
     time::Duration,
 };
 
+use kotoba_base::{
+    hashed::HashMap,
+    limits::{ANSWER_BYTES_MAX, COMMANDS_WAITING_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX},
+};
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use prost::Message as _;
 use tokio::{
@@ -30,7 +34,6 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use kotoba_base::limits::{ANSWER_BYTES_MAX, COMMANDS_WAITING_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX};
 use kotoba_consensus::placement::Duty;
 use kotoba_graph::{Cid, GraphOperation, RoutingKey, routing_key};
 use kotoba_rpc::{
@@ -128,7 +131,7 @@ impl Queue {
             pipeline: Pipeline::new(Arc::clone(&router)),
             router: Arc::clone(&router),
             written: mpsc::unbounded_channel(),
-            writing: BTreeMap::new(),
+            writing: HashMap::default(),
             waiters: BTreeMap::new(),
             submissions: 0,
             counts: Arc::clone(&counts),
@@ -348,7 +351,7 @@ struct Keeper {
     pipeline: Pipeline,
     written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
     /// What each submission to the log holds.
-    writing: BTreeMap<u64, Vec<u64>>,
+    writing: HashMap<u64, Vec<u64>>,
     /// Who waits until a write is durable.
     waiters: BTreeMap<u64, Vec<oneshot::Sender<Result<(), ClusterError>>>>,
     submissions: u64,

@@ -20,7 +20,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX};
+use kotoba_base::{
+    InsertAll as _,
+    limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
+};
 use kotoba_consensus::{placement::PartitionId, raft::Index};
 use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::ReadScope};
 use kotoba_rpc::{
@@ -313,7 +316,8 @@ impl Reads {
         context: ReadContext<'_>,
     ) -> Result<(), ClusterError> {
         let here = |partition: &PartitionId| self.router.routing.is_here(partition.group());
-        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).collect(), context).await
+        self.freshen_all(partitions.filter(here).map(|partition| (partition, None)).insert_all(), context)
+            .await
     }
 
     /// Each with the nodes whose lives are read there, where nothing else is.
@@ -501,7 +505,7 @@ impl Reads {
         let here = wanted.iter().filter(|(partition, _)| self.router.routing.is_here(partition.group()));
         let here =
             here.map(|(partition, lives)| (*partition, Some(lives.iter().map(|(cid, _)| *cid).collect())));
-        self.freshen_all(here.collect(), context).await?;
+        self.freshen_all(here.insert_all(), context).await?;
         let context = context.elsewhere();
         let mut over: BTreeSet<(Cid, u64)> = BTreeSet::new();
         for (partition, lives) in wanted {

@@ -4,7 +4,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX};
+use kotoba_base::{
+    InsertAll as _,
+    limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX},
+};
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Cid;
 use kotoba_rpc::{
@@ -102,7 +105,7 @@ impl Reads {
             None => *partition >= at.partition,
         });
         let here = concerned.filter(|partition| self.router.routing.is_here(partition.group()));
-        let mut fresh: BTreeSet<PartitionId> = here.collect();
+        let mut fresh: BTreeSet<PartitionId> = here.insert_all();
         self.freshen_those_here(fresh.iter().copied(), context).await?;
 
         let last = only.map_or_else(|| self.partitions().last(), Some);

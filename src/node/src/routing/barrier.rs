@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupId, Index, PeerId, ReadMode},
@@ -228,7 +229,7 @@ impl Barriers {
                 }
                 std::mem::take(&mut questions.waiting)
             };
-            let groups: BTreeSet<GroupId> = waiting.iter().map(|&(group, _)| group).collect();
+            let groups: BTreeSet<GroupId> = waiting.iter().map(|&(group, _)| group).insert_all();
             let indexes = self.ask_peer(peer, &groups).await.unwrap_or_default();
             for (group, reply) in waiting {
                 // Who stopped waiting does not want it.

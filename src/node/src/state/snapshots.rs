@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kotoba_base::hashed::HashMap;
 use kotoba_consensus::raft::{
     Body, BuiltSnapshot, GroupId, Index, Message, PeerId, Position, ReplicaId, SnapshotChunk, SnapshotId,
     SnapshotMeta,
@@ -98,7 +99,7 @@ fn built_name(group: GroupId, id: SnapshotId) -> String {
 /// Builds the snapshots of a node.
 pub(crate) struct SnapshotBuilder {
     dir: PathBuf,
-    built: BTreeMap<GroupId, SnapshotId>,
+    built: HashMap<GroupId, SnapshotId>,
     next_id: u64,
     worker: Outbox<SnapshotJob>,
     report: Report,
@@ -107,7 +108,7 @@ pub(crate) struct SnapshotBuilder {
 impl SnapshotBuilder {
     /// A builder into the directory of a worker that is open.
     pub(crate) fn new(dir: PathBuf, worker: Outbox<SnapshotJob>, report: Report) -> Self {
-        Self { dir, built: BTreeMap::new(), next_id: 0, worker, report }
+        Self { dir, built: HashMap::default(), next_id: 0, worker, report }
     }
 
     /// Does one job.

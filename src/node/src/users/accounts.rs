@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kotoba_base::limits::USER_NAME_BYTES_MAX;
+use kotoba_base::{InsertAll as _, limits::USER_NAME_BYTES_MAX};
 use kotoba_query::IfExists;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -78,8 +78,10 @@ impl Accounts {
                 return bytes.is_empty().then(BTreeMap::new);
             };
             let (admins, extension) = postcard::take_from_bytes::<BTreeMap<String, String>>(rest).ok()?;
-            let mut all =
-                BTreeMap::from_iter(admins.into_iter().map(|(name, hash)| (name, Account::admin(hash))));
+            let mut all = admins
+                .into_iter()
+                .map(|(name, hash)| (name, Account::admin(hash)))
+                .insert_all::<BTreeMap<_, _>>();
             if !extension.is_empty() {
                 all.append(&mut postcard::from_bytes(extension).ok()?);
             }
@@ -93,8 +95,9 @@ impl Accounts {
     /// No accounts are no bytes.
     pub fn encode(&self) -> Vec<u8> {
         let admins = self.iter().filter(|(_, account)| account.is_admin());
-        let admins = BTreeMap::from_iter(admins.map(|(name, account)| (name, &account.hash)));
-        let extension = BTreeMap::from_iter(self.iter().filter(|(_, account)| account.needs_extension()));
+        let admins = admins.map(|(name, account)| (name, &account.hash)).insert_all::<BTreeMap<_, _>>();
+        let extension =
+            self.iter().filter(|(_, account)| account.needs_extension()).insert_all::<BTreeMap<_, _>>();
         match (self.0.is_empty(), extension.is_empty()) {
             (true, _) => Ok(Vec::new()),
             (false, true) => postcard::to_allocvec(&(FORMAT, admins)),
@@ -122,7 +125,7 @@ impl Accounts {
         match change {
             Change::Add { name, password, role, if_exists } => {
                 check_name(name)?;
-                let roles = role.iter().copied().chain(self.0.is_empty().then_some(Role::Admin)).collect();
+                let roles = role.iter().copied().chain(self.0.is_empty().then_some(Role::Admin)).insert_all();
                 match (self.0.contains_key(name), if_exists) {
                     (true, IfExists::Fail) => return Err(refused(format!("user {name} already exists"))),
                     (true, IfExists::Keep) => {}

@@ -9,7 +9,7 @@ use argon2::{
     Argon2,
     password_hash::{PasswordHasher as _, PasswordVerifier as _},
 };
-use kotoba_base::limits::PASSWORD_BYTES_MAX;
+use kotoba_base::{InsertAll as _, limits::PASSWORD_BYTES_MAX};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{random, tasks};
 use tokio::sync::Semaphore;
@@ -85,7 +85,8 @@ impl Hasher {
     /// Forgets the passwords that are no longer in use.
     pub(super) fn retain(&self, accounts: &Accounts) {
         let mut verified = self.verified();
-        *verified = accounts.iter().filter_map(|(_, account)| verified.remove_entry(&account.hash)).collect();
+        *verified =
+            accounts.iter().filter_map(|(_, account)| verified.remove_entry(&account.hash)).insert_all();
     }
 
     fn verified(&self) -> MutexGuard<'_, BTreeMap<String, blake3::Hash>> {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{placement::gossip::Health, raft::PeerId};
 use tokio::{
     sync::Notify,
@@ -90,6 +91,6 @@ impl Shared {
     /// The nodes whose report was followed by `rebalance`.
     fn requested(&self) -> BTreeSet<PeerId> {
         let (rebalances, open) = (self.partitioning.rebalances(), self.failures.open());
-        open.iter().filter(|(_, report)| report.rebalances < rebalances).map(|(peer, _)| *peer).collect()
+        open.iter().filter(|(_, report)| report.rebalances < rebalances).map(|(peer, _)| *peer).insert_all()
     }
 }

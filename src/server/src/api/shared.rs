@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::limits::EVENTS_MAX;
+use kotoba_base::{InsertAll as _, limits::EVENTS_MAX};
 use kotoba_consensus::placement::{PartitionId, manager::PartitionManager};
 use kotoba_graph::{Change, GraphOperation, Marks, single::Extras};
 use kotoba_node::writes::{Session, Write};
@@ -263,7 +263,7 @@ impl Shared {
             let is_connected = serving.router.peers.is_connected(peer);
             (member.node.clone(), Report { health: sighting.health, heard: sighting.heard, is_connected })
         });
-        let events = self.members().observe(Instant::now(), &others.collect());
+        let events = self.members().observe(Instant::now(), &others.insert_all());
         for event in events {
             self.tell(event);
         }

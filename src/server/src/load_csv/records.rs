@@ -7,6 +7,7 @@ use std::{
 };
 
 use encoding_rs::{UTF_8, WINDOWS_1252};
+use kotoba_base::InsertAll as _;
 use kotoba_files::{
     encoding::{self, Decoder, HEAD_BYTES},
     gzip::{self, ExpansionLimit, Unpacker},
@@ -104,7 +105,7 @@ impl Records {
         }
         let values = cells.into_iter().map(cell_value).chain(std::iter::repeat(Value::Null));
         let entries = header.names.iter().cloned().zip(values).filter(|(name, _)| !name.is_empty());
-        Ok(Value::Map(Arc::new(entries.collect())))
+        Ok(Value::Map(Arc::new(entries.insert_all())))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{
         LevelCommand, MetaOutcome, MetaState, NodeId,
@@ -112,7 +112,7 @@ impl Serving {
     /// The members that gossip holds failed.
     pub(crate) fn failed_members(&self) -> BTreeSet<PeerId> {
         let sightings = self.router.peers.sightings().into_iter();
-        sightings.filter(|(_, seen)| seen.health == Health::Failed).map(|(peer, _)| peer).collect()
+        sightings.filter(|(_, seen)| seen.health == Health::Failed).map(|(peer, _)| peer).insert_all()
     }
 
     /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
@@ -160,7 +160,7 @@ impl Serving {
         let sickness = |peer| sick.get(&peer).copied();
         let sightings = self.router.peers.sightings().into_iter();
         let others = sightings.map(|(peer, seen)| (peer, Presence::of_peer(&seen, sickness(peer))));
-        let presence = others.chain([(own, Presence::of(sickness(own)))]).collect();
+        let presence = others.chain([(own, Presence::of(sickness(own)))]).insert_all();
         Observation { own, state, absent: shared.absent(), presence }
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{GroupDescriptor, PartitionId, ReplicaPlace},
     raft::{Index, ReplicaId},
@@ -274,7 +274,7 @@ fn judge(voters: &[ReplicaPlace], digests: &Digests) -> Verdict {
     match distinct.into_iter().find(|digest| holders(*digest) > voters.len() / 2) {
         Some(right) => {
             let wrong = digests.iter().filter(|(_, digest)| **digest != right);
-            Verdict::Wrong(wrong.map(|(replica, _)| *replica).collect())
+            Verdict::Wrong(wrong.map(|(replica, _)| *replica).insert_all())
         }
         None => Verdict::Disputed,
     }

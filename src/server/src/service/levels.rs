@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::placement::{LevelCommand, Member};
 use kotoba_node::data_dir::identity::format_of;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -16,7 +16,7 @@ impl Services {
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
         let own = self.serving()?.router.handle.shared.peer;
-        let followers: BTreeSet<_> = meta.followers().collect();
+        let followers: BTreeSet<_> = meta.followers().insert_all();
         for peer in followers.iter().filter(|peer| **peer != own) {
             self.check_able(&meta.members[peer], level).await?;
         }

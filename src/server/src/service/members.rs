@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
@@ -334,7 +335,7 @@ impl Services {
     fn answering(&self) -> Result<BTreeSet<PeerId>, ClusterError> {
         let router = &self.serving()?.router;
         let own = router.handle.shared.peer;
-        Ok(router.peers.connected().into_iter().chain([own]).collect())
+        Ok(router.peers.connected().into_iter().chain([own]).insert_all())
     }
 
     pub(super) async fn do_list_members(&self) -> Result<Response<v1::ListMembersResponse>, ClusterError> {

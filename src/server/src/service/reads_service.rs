@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use kotoba_base::limits::{
-    ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, GROUPS_PER_NODE_MAX, STREAM_IN_FLIGHT_MAX, STREAM_READS_MAX,
+use kotoba_base::{
+    InsertAll as _,
+    limits::{
+        ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, GROUPS_PER_NODE_MAX, STREAM_IN_FLIGHT_MAX, STREAM_READS_MAX,
+    },
 };
 use kotoba_consensus::{
     placement::PartitionId,
@@ -182,7 +185,7 @@ impl Services {
         };
         let limit = request.limit as usize;
         let which = match kind {
-            _ if !request.keys.is_empty() => local::ScanFilter::Keys(request.keys.into_iter().collect()),
+            _ if !request.keys.is_empty() => local::ScanFilter::Keys(request.keys.into_iter().insert_all()),
             Some(kind) => local::ScanFilter::Kind(kind),
             None => local::ScanFilter::All,
         };

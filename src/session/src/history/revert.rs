@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{
     Block, Cid, Marks, NodeBlock,
@@ -133,7 +134,7 @@ impl Transaction {
 }
 
 fn by_identity(found: Vec<Found>) -> BTreeMap<Identity, Found> {
-    found.into_iter().map(|found| (found.identity, found)).collect()
+    found.into_iter().map(|found| (found.identity, found)).insert_all()
 }
 
 impl<'t> Revert<'t> {
@@ -150,7 +151,7 @@ impl<'t> Revert<'t> {
             self.revert_nodes(nodes).await?;
         }
         for edges in Vec::from_iter(std::mem::take(&mut self.edges)).chunks(bound!(ENTITIES_AT_ONCE)) {
-            self.revert_edges(edges.iter().copied().collect()).await?;
+            self.revert_edges(edges.iter().copied().insert_all()).await?;
         }
         // A later relationship depends on a node that the range has created.
         for edge in self.now.edges_of(&self.deleted_nodes).await? {
@@ -199,7 +200,7 @@ impl<'t> Revert<'t> {
     }
 
     async fn revert_nodes(&mut self, nodes: &[Identity]) -> Result<(), ClusterError> {
-        let named = BTreeSet::from_iter(nodes.iter().copied());
+        let named = nodes.iter().copied().insert_all::<BTreeSet<_>>();
         let before = by_identity(self.before.living(named.clone()).await?);
         let after = by_identity(self.after.living(named.clone()).await?);
         let now = by_identity(self.now.read_with_tombstones(named).await?);
@@ -243,7 +244,7 @@ impl<'t> Revert<'t> {
             .values()
             .filter(|edge| !now.contains_key(&edge.identity))
             .filter_map(|edge| edge.edge.as_ref());
-        let endpoints = BTreeSet::from_iter(lost.flat_map(|ends| [ends.source, ends.target]));
+        let endpoints = lost.flat_map(|ends| [ends.source, ends.target]).insert_all::<BTreeSet<_>>();
         let earlier = by_identity(self.before.living(endpoints.clone()).await?);
         self.now.living(endpoints).await?.iter().for_each(|node| self.now.write_set.rest_on(node));
         let tombstones = by_identity(self.now.edge_tombstones(&before, &now).await?);

@@ -1,11 +1,9 @@
 //! Drives lock resolution for readers that meet other transactions' intents.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::try_join_all;
+use kotoba_base::hashed::HashMap;
 use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupId, PeerId},
@@ -37,7 +35,7 @@ pub(crate) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
 pub(crate) struct LockResolutions {
     begun: Instant,
     /// Each holder's resolver, with the start of its lock timeout.
-    of: BTreeMap<Attempt, (LockResolver, Instant)>,
+    of: HashMap<Attempt, (LockResolver, Instant)>,
     /// Transactions whose intents the reader ignores.
     pub(crate) ignored: Vec<Attempt>,
     /// The rows have to be reread linearizably.
@@ -46,7 +44,7 @@ pub(crate) struct LockResolutions {
 
 impl LockResolutions {
     pub(crate) fn new(reader: Option<Attempt>) -> Self {
-        let (of, ignored) = (BTreeMap::new(), reader.into_iter().collect());
+        let (of, ignored) = (HashMap::default(), reader.into_iter().collect());
         Self { begun: Instant::now(), of, ignored, looks_again: false }
     }
 }

@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_graph::mvcc::Identity;
 use kotoba_query::{
     EntityKind, Graph as _, Index, IndexKey, Key, Monitor as _, Node, NodeFilter, Relationship,
@@ -70,7 +71,7 @@ impl Transaction {
             if constraint.is_unique {
                 // A node that keeps its values costs a read of one partition, instead of a search of all for duplicates.
                 let is_old = |node: &&Arc<Node>| self.write_set.nodes[&node.id.0].first.is_none();
-                let old: BTreeSet<_> = nodes.iter().filter(is_old).map(|node| node.id.0).collect();
+                let old: BTreeSet<_> = nodes.iter().filter(is_old).map(|node| node.id.0).insert_all();
                 let (mut before, mut memory) = (BTreeMap::new(), self.page_memory());
                 for found in self.living(old).await? {
                     before.insert(found.identity, memory.node(&found)?);

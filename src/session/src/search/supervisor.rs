@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_query::SearchIndex;
 use kotoba_rpc::error::ClusterError;
 use kotoba_search::{self as search, IndexDirectory};
@@ -132,7 +133,7 @@ impl Supervisor {
 fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {
     let indexes =
         manager.catalogue()?.search_indexes.into_iter().filter(|index| search::is_supported(index.kind));
-    Ok(indexes.map(|index| (manager.index_id(&index), index)).collect())
+    Ok(indexes.map(|index| (manager.index_id(&index), index)).insert_all())
 }
 
 fn name_of(id: IndexId) -> String {

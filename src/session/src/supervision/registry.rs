@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::PeerId;
 use kotoba_node::users::Login;
 use kotoba_query::{Termination, TransactionInfo, Value, before_password};
@@ -104,7 +105,7 @@ impl Registry {
             let activity = self.shard(*id).lock().get(id)?.upgrade()?;
             Some((*id, (activity.client.login.name(), activity.terminate(Abort::Terminated))))
         };
-        ids.iter().filter_map(terminate).collect()
+        ids.iter().filter_map(terminate).insert_all()
     }
 
     /// Holds no lock while the caller has an activity, whose drop takes one.
@@ -210,7 +211,7 @@ impl TransactionManager {
     pub(crate) async fn terminate(&self, ids: &[Arc<str>], login: &Login) -> Vec<Termination> {
         let own: Option<BTreeSet<String>> = match self.users.allows(login, Some(Role::Admin)) {
             true => None,
-            false => Some(self.list(login).await.into_iter().map(|info| info.id).collect()),
+            false => Some(self.list(login).await.into_iter().map(|info| info.id).insert_all()),
         };
         let number = |id: &Arc<str>| {
             id.strip_prefix(ID_PREFIX)?
@@ -230,7 +231,7 @@ impl TransactionManager {
                 (suffix(peer), found.ok_or(node))
             }
         });
-        let answers: BTreeMap<_, _> = join_all(asking).await.into_iter().collect();
+        let answers: BTreeMap<_, _> = join_all(asking).await.into_iter().insert_all();
         let outcome = |id: u64| match answers.get(&(id % PEERS))? {
             Ok(found) => {
                 let (username, is_stopped) = found.get(&id)?;

@@ -11,6 +11,8 @@ use alloc::{
     vec::Vec,
 };
 
+use kotoba_base::InsertAll as _;
+
 use super::{AppendDisk, Disk, DiskError, ReadDisk};
 
 /// What survives or is lost as a whole, in bytes.
@@ -375,7 +377,7 @@ impl Disk for MemDisk {
         Self::end(self.begin()?)?;
         self.changes.clear();
         self.names_durable.clone_from(&self.names);
-        let named: BTreeSet<_> = self.names.values().collect();
+        let named: BTreeSet<_> = self.names.values().insert_all();
         self.files.retain(|id, _| named.contains(id));
         Ok(())
     }

@@ -19,7 +19,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::limits::{STORE_BUFFER_BYTES_MAX, STORE_BUFFER_GROUP_BYTES_MAX};
+use kotoba_base::{
+    InsertAll as _,
+    limits::{STORE_BUFFER_BYTES_MAX, STORE_BUFFER_GROUP_BYTES_MAX},
+};
 use kotoba_consensus::raft::GroupId;
 
 use super::{Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, Visitor};
@@ -280,7 +283,7 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
         let buffer = self.read();
         let key = group.0.to_be_bytes();
         let groups = buffer.groups.get(&key).map(|rows| (key, Arc::clone(rows)));
-        let groups = Arc::new(groups.into_iter().collect());
+        let groups = Arc::new(groups.into_iter().insert_all());
         BufferedView { groups, below: self.below.group_view(group) }
     }
 

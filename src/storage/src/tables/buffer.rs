@@ -12,6 +12,8 @@ use std::{
 
 use bytes::Bytes;
 
+use kotoba_base::InsertAll as _;
+
 use super::{
     Error, GroupKey, Space,
     row::{Row, Value},
@@ -82,7 +84,7 @@ pub(super) struct Leaving {
 impl Buffer {
     pub(super) fn new(spaces: BTreeMap<GroupKey, Space>, next_space: Space, version: Arc<Version>) -> Self {
         Self {
-            groups: spaces.iter().map(|(&key, &space)| (key, Group::new(space))).collect(),
+            groups: spaces.iter().map(|(&key, &space)| (key, Group::new(space))).insert_all(),
             named: spaces,
             next_space,
             has_lost: false,
@@ -174,8 +176,8 @@ impl Buffer {
         self.leaving_bytes = take(&mut self.changed_bytes);
         let is_new =
             |(key, group): &(&GroupKey, &Group)| !group.is_lost && self.named.get(key) != Some(&group.space);
-        let named = self.groups.iter().filter(is_new).map(|(&key, group)| (key, group.space)).collect();
-        let ended = self.named.keys().filter(|key| !self.groups.contains_key(key)).copied().collect();
+        let named = self.groups.iter().filter(is_new).map(|(&key, group)| (key, group.space)).insert_all();
+        let ended = self.named.keys().filter(|key| !self.groups.contains_key(key)).copied().insert_all();
         Some(Leaving { rows, named, ended, next_space: self.next_space, committed: self.committed })
     }
 

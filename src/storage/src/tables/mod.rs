@@ -40,6 +40,8 @@ use std::{
 use bytes::Bytes;
 use lsm_tree::UserKey;
 
+use kotoba_base::InsertAll as _;
+
 use self::{
     buffer::{Buffer, Leaving},
     generation::{Generation, Generations},
@@ -321,7 +323,7 @@ impl Tables {
                 }
             }
         }
-        place.tree.keep_only(spaces.values().copied().collect());
+        place.tree.keep_only(spaces.values().copied().insert_all());
         let store = Arc::new(Store {
             place: RwLock::new(Arc::new(place)),
             generations,
@@ -590,7 +592,7 @@ impl Store {
             });
         }
         let mut own: BTreeMap<Vec<u8>, Option<Vec<u8>>> =
-            leaving.ended.iter().map(|&group| (own::group_key(group), None)).collect();
+            leaving.ended.iter().map(|&group| (own::group_key(group), None)).insert_all();
         let named = leaving.named.iter().map(|(&group, &space)| own::group(group, space));
         own.extend(named.chain(once(own::header(leaving.next_space))).map(|(key, value)| (key, Some(value))));
         let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
@@ -603,12 +605,12 @@ impl Store {
             })
         });
         // A merge may begin as soon as the rows are there, and must know whose they are.
-        let mut living: BTreeSet<Space> = self.read().named.values().copied().collect();
+        let mut living: BTreeSet<Space> = self.read().named.values().copied().insert_all();
         living.extend(leaving.rows.keys());
         place.tree.keep_only(living);
         place.tree.write(own.chain(rows))?;
         self.publish(&place, |buffer, version| buffer.arrived(leaving, version));
-        let living = self.read().named.values().copied().collect();
+        let living = self.read().named.values().copied().insert_all();
         place.tree.keep_only(living);
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use kotoba_base::InsertAll as _;
 use kotoba_runtime::fs;
 use lsm_tree::{UserKey, UserValue};
 
@@ -48,7 +49,7 @@ pub(super) fn patiently<T>(mut read: impl FnMut() -> Result<T, Error>) -> Result
 
 impl TablesView {
     pub(super) fn new(groups: impl Iterator<Item = (GroupKey, Group)>, version: &Arc<Version>) -> Self {
-        Self { groups: groups.collect(), version: Arc::clone(version) }
+        Self { groups: groups.insert_all(), version: Arc::clone(version) }
     }
 
     /// The value of a key.

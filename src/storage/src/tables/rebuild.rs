@@ -8,6 +8,8 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
+use kotoba_base::InsertAll as _;
+
 use super::{
     Error, GroupKey, Place, Space, Store, TablesOptions,
     generation::{self, Generation, Generations},
@@ -143,12 +145,12 @@ impl Store {
             let next = named.values().max().map_or(Space::OWN.next(), |space| space.next());
             let next = next.max(self.read().next_space());
             Ok((
-                named.iter().filter(|(group, _)| !lost.contains(group)).map(|(&g, &s)| (g, s)).collect(),
+                named.iter().filter(|(group, _)| !lost.contains(group)).map(|(&g, &s)| (g, s)).insert_all(),
                 next,
             ))
         })?);
         let place = Arc::new(self.open_written(&generation)?);
-        place.tree.keep_only(named.values().copied().collect());
+        place.tree.keep_only(named.values().copied().insert_all());
         *self.place.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&place);
         old.generation.retire();
         self.publish(&place, |buffer, version| {

@@ -31,6 +31,8 @@ use lsm_tree::{
     table::filter::standard_bloom,
 };
 
+use kotoba_base::InsertAll as _;
+
 use super::{
     Error, Space, TablesOptions,
     compaction::{LEVEL_0_TABLES, LEVELS, Level, Scheduler, Step},
@@ -148,7 +150,7 @@ impl Tree {
         let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
         let tables = tree.current_version();
         self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
-        let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect();
+        let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).insert_all();
         let sifted = self.newest.sift(&newest);
         let overdue = newest.len().saturating_sub(LEVEL_0_TABLES);
         self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
@@ -206,7 +208,7 @@ impl Tree {
     /// The tables of the first level, which a read looks into before all others.
     fn newest_tables(&self) -> BTreeSet<u64> {
         let version = self.tables.current_version();
-        version.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).collect()
+        version.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).insert_all()
     }
 
     /// Says whose rows are still wanted: merges drop all others. Call it only when the disk says the same.
@@ -272,7 +274,7 @@ impl Tree {
     pub(super) fn obsolete_files(&self) -> Vec<PathBuf> {
         let spared = self.leftovers.spared();
         let current =
-            BTreeSet::from_iter(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+            self.tables.current_version().iter_tables().map(lsm_tree::Table::id).insert_all::<BTreeSet<_>>();
         spared.into_iter().filter(|(id, _)| !current.contains(id)).map(|(_, path)| path).collect()
     }
 

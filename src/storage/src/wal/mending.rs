@@ -8,6 +8,7 @@
 use alloc::{borrow::Cow, collections::BTreeSet, vec::Vec};
 
 use bytes::Bytes;
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{EntryRange, Index};
 
 use super::{
@@ -27,7 +28,7 @@ impl<D: Disk> WalWriter<D> {
     pub fn mend(&mut self, group: GroupId) -> Option<BTreeSet<Index>> {
         let state = self.groups.get_mut(&group).filter(|state| state.damage.is_none())?;
         state.mending = true;
-        Some(state.index.damaged().keys().copied().collect())
+        Some(state.index.damaged().keys().copied().insert_all())
     }
 
     /// The writes, and with each entry that is given back all that stand behind it.

@@ -22,6 +22,7 @@ use alloc::{
 };
 use core::{fmt, ops::Range};
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{ConfigurationEntry, HardState, Index, Position, SnapshotMeta};
 
 use super::{
@@ -268,7 +269,7 @@ pub(super) fn recover(
     expected: &BTreeSet<GroupId>,
 ) -> Result<Option<Recovered>, OpenError> {
     let names = disk.list().map_err(OpenError::disk("listing its files"))?;
-    let files: BTreeSet<_> = names.iter().filter_map(|name| segment_of(name)).collect();
+    let files: BTreeSet<_> = names.iter().filter_map(|name| segment_of(name)).insert_all();
     let flushed = Flushed::read(disk).map_err(OpenError::disk(format!("reading {FLUSHED_FILE}")))?;
     let (log, boot, oldest) = match (newest_header(disk, &files)?, flushed) {
         (Some(header), _) => (header.log, header.boot, header.oldest),

@@ -10,6 +10,7 @@ use alloc::{
     vec::Vec,
 };
 
+use kotoba_base::InsertAll as _;
 use kotoba_consensus::raft::{Configuration, ConfigurationEntry, HardState, Index, Position, SnapshotMeta};
 
 use super::{
@@ -162,7 +163,7 @@ impl Replay {
 
     /// What became of all groups, and everything found damaged.
     pub(super) fn finish(self) -> (BTreeMap<GroupId, Replayed>, Vec<Damage>) {
-        let groups = self.groups.into_iter().map(|(id, group)| (id, group.finish())).collect();
+        let groups = self.groups.into_iter().map(|(id, group)| (id, group.finish())).insert_all();
         (groups, self.damage)
     }
 
@@ -335,7 +336,7 @@ impl GroupReplay {
             configurations: self.configurations,
             damage,
             index: self.state.index.clone(),
-            unreadable: self.unreadable.keys().copied().collect::<BTreeSet<_>>(),
+            unreadable: self.unreadable.keys().copied().insert_all::<BTreeSet<_>>(),
         };
         Replayed { recovered, state: self.state }
     }

@@ -8,6 +8,8 @@ use alloc::{
 };
 use core::ops::Range;
 
+use kotoba_base::InsertAll as _;
+
 use super::{
     BatchSequence, DamageKind, DiskError, GroupId, ReadDisk, SegmentNumber,
     codec::{
@@ -127,7 +129,7 @@ impl<'a> Scan<'a> {
                 Mirror::decode(cell, image.length() - from_end * MIRROR_BYTES as u64, seal)
             })
             .map(|mirror| (mirror.record, mirror))
-            .collect();
+            .insert_all();
         Self { image, segment, seal, sealed, marks, mirrors }
     }
 

@@ -5,6 +5,8 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::Deserialize;
 
+use kotoba_base::InsertAll as _;
+
 use crate::{
     placement::{
         ClusterId, Duty, GroupDescriptor, Incarnation, Member, MemberStatus, MetaState, NodeId, PartitionMap,
@@ -54,7 +56,7 @@ impl From<State> for MetaState {
         let groups = groups.into_iter().map(GroupDescriptor::from).collect();
         Self {
             cluster_id,
-            members: members.into_iter().map(|(peer, member)| (peer, member.into())).collect(),
+            members: members.into_iter().map(|(peer, member)| (peer, member.into())).insert_all(),
             announced: BTreeMap::new(),
             map: PartitionMap { epoch, partition_count, groups },
             replication_factor,

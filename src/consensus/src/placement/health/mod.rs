@@ -25,6 +25,8 @@ mod view;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
+use kotoba_base::InsertAll as _;
+
 use self::{
     alarm::{Peak, median},
     disk::Disk,
@@ -100,14 +102,14 @@ impl Detector {
             is_starved: self.scheduling_delay.get() > link::thresholds(self.election_timeout).slow,
             flush_peak: self.disk.peak(),
             symptom: self.disk.symptom().max(self.egress_symptom()).max(self.isolation.symptom()),
-            links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).collect(),
+            links: self.links.iter().map(|(&peer, link)| (peer, link.to_report())).insert_all(),
             accused: BTreeMap::new(),
         };
         self.report.accused = self
             .links
             .keys()
             .filter_map(|&peer| Some((peer, self.observed_symptom(peer, &measured.voters)?)))
-            .collect();
+            .insert_all();
         let in_reach = |voter: &&PeerId| !self.links.get(voter).is_some_and(Link::is_silent);
         let has_majority = 2 * measured.voters.iter().filter(in_reach).count() > measured.voters.len();
         self.isolation.record(!has_majority && !measured.knows_meta_leader);
@@ -162,7 +164,7 @@ impl Detector {
 
     fn grade_links(&mut self) {
         let peaks: BTreeMap<_, _> =
-            self.links.iter().filter_map(|(&peer, link)| Some((peer, link.peak()?))).collect();
+            self.links.iter().filter_map(|(&peer, link)| Some((peer, link.peak()?))).insert_all();
         for (peer, link) in &mut self.links {
             let others = median(peaks.iter().filter(|(other, _)| *other != peer).map(|(_, peak)| *peak));
             let noise = others.map(|others| others.max(self.scheduling_delay.get()));

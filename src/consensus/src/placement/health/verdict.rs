@@ -6,6 +6,8 @@ use alloc::{
 };
 use core::cmp::Reverse;
 
+use kotoba_base::InsertAll as _;
+
 use super::{Detector, HealthView, Report, Sickness, link::Link, report::Symptom};
 use crate::raft::PeerId;
 
@@ -18,7 +20,7 @@ impl Detector {
             symptoms.partition(|(member, _)| voters.contains(member) && !member.is_tie_breaker());
         let sick = worst_minority(voting, voters.len()).into_iter().chain(others);
         let mut sick: BTreeMap<_, _> =
-            sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).collect();
+            sick.map(|(member, symptom)| (member, self.stable_cause(member, symptom.cause))).insert_all();
         if self.isolation.is_isolated() {
             sick.insert(self.own, Sickness::Isolated);
         }
@@ -45,8 +47,13 @@ impl Detector {
                 .reports()
                 .filter(|(_, report)| report.is_draining)
                 .map(|(member, _)| member)
-                .collect(),
-            silent: self.links.iter().filter(|(_, link)| link.is_silent()).map(|(&peer, _)| peer).collect(),
+                .insert_all(),
+            silent: self
+                .links
+                .iter()
+                .filter(|(_, link)| link.is_silent())
+                .map(|(&peer, _)| peer)
+                .insert_all(),
         }
     }
 
