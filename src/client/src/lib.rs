@@ -40,7 +40,6 @@ mod users;
 
 pub use kotoba_rpc::{net::credentials::Credentials, types::Role};
 
-#[cfg(not(madsim))]
 #[doc(hidden)]
 pub use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};

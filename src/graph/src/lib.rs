@@ -4,6 +4,7 @@
 //! An entity (node or edge) is named by the CID of its first block. Whatever changes it appends a block
 //! that links the one before; only retention and erasure remove blocks. The same
 //! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
+#![cfg_attr(not(feature = "node"), allow(unreachable_pub, reason = "exported only to a node"))]
 #![forbid(unsafe_code)]
 
 #[macro_use]

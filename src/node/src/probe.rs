@@ -65,7 +65,7 @@ impl Step {
 
     /// Puts a failpoint before and after `work`.
     #[cfg(madsim)]
-    pub(crate) async fn run<F: Future>(self, group: GroupId, work: F) -> F::Output {
+    pub async fn run<F: Future>(self, group: GroupId, work: F) -> F::Output {
         let Some(probe) = PROBE.get() else { return work.await };
         probe.reach(Failpoint::Before(self), group).await;
         let output = work.await;

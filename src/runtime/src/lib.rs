@@ -26,6 +26,11 @@ pub use self::production::fs;
 pub use self::production::{clock, process, random, scheduler, tasks, thread};
 
 #[cfg(madsim)]
+#[expect(
+    clippy::new_without_default,
+    clippy::len_without_is_empty,
+    reason = "it mirrors the production side"
+)]
 mod simulated;
 #[cfg(madsim)]
 pub use self::simulated::host::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, install};

@@ -24,13 +24,13 @@ macro_rules! dyn_graph {
     (
         { $(fn $shared:ident(&self $(, $s:ident: $S:ty)*) $(-> $Shared:ty)?;)* }
         { $(fn $exclusive:ident(&mut self $(, $e:ident: $E:ty)*) $(-> $Exclusive:ty)?;)* }
-        async<$a:lifetime> { $(fn $future:ident(&mut self $(, $f:ident: $F:ty)*) -> $Output:ty;)* }
+        async { $(fn $future:ident(&mut self $(, $f:ident: $F:ty)*) -> $Output:ty;)* }
     ) => {
         /// The methods of [`Graph`] that the executor calls, with boxed futures.
         pub(crate) trait DynGraph: Send {
             $(fn $shared(&self $(, $s: $S)*) $(-> $Shared)?;)*
             $(fn $exclusive(&mut self $(, $e: $E)*) $(-> $Exclusive)?;)*
-            $(fn $future<$a>(&$a mut self $(, $f: $F)*) -> BoxFuture<$a, $Output>;)*
+            $(fn $future<'a>(&'a mut self $(, $f: $F)*) -> BoxFuture<'a, $Output>;)*
         }
 
         impl<G: Graph> DynGraph for G {
@@ -40,7 +40,7 @@ macro_rules! dyn_graph {
             $(fn $exclusive(&mut self $(, $e: $E)*) $(-> $Exclusive)? {
                 Graph::$exclusive(self $(, $e)*)
             })*
-            $(fn $future<$a>(&$a mut self $(, $f: $F)*) -> BoxFuture<$a, $Output> {
+            $(fn $future<'a>(&'a mut self $(, $f: $F)*) -> BoxFuture<'a, $Output> {
                 Box::pin(Graph::$future(self $(, $f)*))
             })*
         }
@@ -66,7 +66,7 @@ dyn_graph! {
         fn swap_input_snapshot(&mut self);
         fn expect_deletion(&mut self, relationship: &Relationship);
     }
-    async<'a> {
+    async {
         fn scan_nodes(&mut self, filter: &'a NodeFilter, after: Option<&'a [u8]>) -> Result<Page<Arc<Node>>, Failure>;
         fn scan_through(&mut self, labels: &'a [Arc<str>], fragment: &'a Fragment, after: Option<&'a [u8]>) -> Result<Scanned, Failure>;
         fn relationships_from(&mut self, ids: &'a [(NodeId, RelationshipId)]) -> Result<Vec<Option<Arc<Relationship>>>, Failure>;

@@ -36,6 +36,7 @@ const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
 
 /// Why a node does not serve.
 #[derive(Debug, Error)]
+#[doc(hidden)]
 pub enum ServeError {
     /// The address cannot be listened at.
     #[error("cannot listen at {address}: {error}")]

@@ -11,7 +11,6 @@ use std::{
 use super::host::{Access, Disk, FileId, host};
 
 /// Bytes that may still be written.
-#[expect(clippy::unnecessary_wraps, reason = "the system's disks may not tell")]
 pub fn free_bytes(_directory: &Path) -> io::Result<u64> {
     Ok(host().disk().free_bytes())
 }

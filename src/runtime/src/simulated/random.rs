@@ -6,7 +6,6 @@ use super::host::host;
 pub type Error = std::convert::Infallible;
 
 /// Fills `bytes` with random ones.
-#[expect(clippy::unnecessary_wraps, reason = "a system may have none")]
 pub fn fill(bytes: &mut [u8]) -> Result<(), Error> {
     host().random(bytes);
     Ok(())

@@ -25,7 +25,6 @@ impl<T> Thread<T> {
 }
 
 /// Starts a thread.
-#[expect(clippy::unnecessary_wraps, reason = "a system may have no thread left")]
 pub fn spawn<T: Send + 'static>(
     _name: &'static str,
     body: impl Future<Output = T> + Send + 'static,

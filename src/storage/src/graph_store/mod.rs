@@ -76,6 +76,16 @@ pub enum StoreError {
     },
 }
 
+const NO_FILES: &str = "the process has as many files open as it may";
+
+impl StoreError {
+    /// Whether too many files were open. Nothing is wrong with the disk then.
+    #[doc(hidden)]
+    pub fn lacks_files(&self) -> bool {
+        matches!(self, Self::Io { cause, .. } if cause == NO_FILES)
+    }
+}
+
 /// The order of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {

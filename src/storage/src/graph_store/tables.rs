@@ -21,21 +21,11 @@ pub struct TablesStore(Tables);
 #[derive(Clone, Debug)]
 pub struct TablesView(tables::TablesView);
 
-const NO_FILES: &str = "the process has as many files open as it may";
-
-impl StoreError {
-    /// Whether too many files were open. Nothing is wrong with the disk then.
-    #[doc(hidden)]
-    pub fn lacks_files(&self) -> bool {
-        matches!(self, Self::Io { cause, .. } if cause == NO_FILES)
-    }
-}
-
 impl From<tables::Error> for StoreError {
     fn from(error: tables::Error) -> Self {
         match error {
             tables::Error::Full { action } => Self::Full { action },
-            tables::Error::Busy { action } => Self::Io { action, cause: NO_FILES.to_owned() },
+            tables::Error::Busy { action } => Self::Io { action, cause: super::NO_FILES.to_owned() },
             tables::Error::Io { action, cause } => Self::Io { action, cause },
             tables::Error::Damaged { action, cause } => {
                 kotoba_runtime::error!(

@@ -262,7 +262,7 @@ impl Worker {
                 self.record(turn, Request::WeakRead(steps, Promise { complete_at, session }));
             }
             Err(error) => {
-                _ = self.journal().ending_of(&format!("operation {} with {options:?}", turn.id), &error)
+                _ = self.journal().ending_of(&format!("operation {} with {options:?}", turn.id), &error);
             }
         }
     }

@@ -110,6 +110,7 @@ impl Membership {
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
+#[doc(hidden)]
 pub enum IdentityError {
     /// Another node's.
     #[error("{} belongs to node {found}, not to {wanted}", dir.display())]

@@ -61,11 +61,11 @@ pub struct Dial {
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// Until it has come about.
-    pub(crate) connect: Duration,
+    pub connect: Duration,
     /// Between two pings on a silent connection.
-    pub(crate) keep_alive_interval: Duration,
+    pub keep_alive_interval: Duration,
     /// Until that sign.
-    pub(crate) keep_alive_timeout: Duration,
+    pub keep_alive_timeout: Duration,
 }
 
 /// An endpoint with its time-outs and certificates. A handshake that hangs is given up as a silent connection.

@@ -33,6 +33,7 @@ use crate::{
 
 /// Why the three files cannot be used.
 #[derive(Debug, Error)]
+#[doc(hidden)]
 pub enum TlsError {
     /// One cannot be read.
     #[error("cannot read the {what} {}: {error}", path.display())]
