@@ -124,12 +124,18 @@ impl Welcome {
         } else {
             format!(" --endpoints {address}")
         };
+        let build = match cfg!(debug_assertions) {
+            true => {
+                "\nThis build is not optimised. For real data, use `cargo run --release` or `cargo install`."
+            }
+            false => "",
+        };
         format!(
             "\n  Web console  {web}://{address}/\n  Bolt         {bolt}\n  Data         {}\n\n\
              Next: open the web console, or in another terminal run\n  \
              kotoba-cluster import{endpoints} FILE.csv --label NAME\n  \
              kotoba-cluster query{endpoints}\n\
-             Ctrl-c stops the node and keeps its data.",
+             Ctrl-c stops the node and keeps its data.{build}",
             self.data_dir.display()
         )
     }
