@@ -196,3 +196,10 @@ fn a_module_uses_only_what_lies_below_it() {
     }
     assert!(wrong.is_empty(), "against the table in ARCHITECTURE.md:\n{}", wrong.join("\n"));
 }
+
+/// Otherwise the README's `cargo test --no-default-features --lib raft::` would pass without running a test.
+#[test]
+fn the_consensus_crate_is_a_default_member() {
+    let members = include_str!("../../Cargo.toml").lines().find(|line| line.starts_with("default-members"));
+    assert!(members.is_some_and(|line| line.contains("\"src/consensus\"")), "{members:?}");
+}
