@@ -2,7 +2,7 @@
 //!
 //! Nodes of different versions serve one cluster while it is upgraded. So what a new version writes differently has to
 //! wait until every member can read it: each node says which level it can do, the meta group commits the one that all can
-//! ([`placement::MetaGroup`](kotoba_consensus::placement::MetaGroup)), and each partition's log says from which entry on it holds
+//! (`placement::MetaGroup`), and each partition's log says from which entry on it holds
 //! there (`graph::level`). A level never goes down.
 
 use serde::{Deserialize, Serialize};

@@ -70,19 +70,19 @@ pub enum Breaks {
 /// Where a bug is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Layer {
-    /// In [`raft`](kotoba_consensus::raft): shows with any embedder.
+    /// In `raft`: shows with any embedder.
     Raft,
-    /// In [`multiraft`](kotoba_consensus::multiraft): shows with several groups.
+    /// In `multiraft`: shows with several groups.
     MultiRaft,
-    /// In [`storage::wal`](kotoba_storage::wal): shows where its writer and recovery are used.
+    /// In `storage::wal`: shows where its writer and recovery are used.
     Log,
     /// In the graph's state machine, feature `graph`: shows only with that.
     Graph,
-    /// In [`placement`](kotoba_consensus::placement): shows in the meta group.
+    /// In `placement`: shows in the meta group.
     Placement,
-    /// In [`txn`](kotoba_txn), or in whoever carries out what that decides.
+    /// In `txn`, or in whoever carries out what that decides.
     Transactions,
-    /// In [`host`](kotoba_host).
+    /// In `host`.
     Host,
     /// In the node's shell: shows only in the whole program.
     Node,

@@ -122,7 +122,7 @@ impl Client {
     /// gives it up, also one that `body` passes over. `body` does not begin, commit or roll back.
     ///
     /// ```
-    /// # use kotoba_db_cluster::{ClusterError, Parameters, client::Client};
+    /// # use {kotoba_db_cluster_client::Client, kotoba_query::Map as Parameters, kotoba_rpc::error::ClusterError};
     /// # async fn example(client: &Client) -> Result<(), ClusterError> {
     /// let moved = client
     ///     .transaction(|transaction| {

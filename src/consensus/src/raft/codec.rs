@@ -2,7 +2,7 @@
 //!
 //! A version byte, then the message (postcard). What a remote sent is checked here as far as a message alone can tell: what
 //! [`Message::decode`] returns keeps every promise of its type. The payloads of an [`Append`] and the bytes of a
-//! [`SnapshotChunk`] travel beside it; [`GroupLog`](kotoba_storage::wal::GroupLog) packs both.
+//! [`SnapshotChunk`] travel beside it; `GroupLog` packs both.
 
 use alloc::{boxed::Box, vec, vec::Vec};
 use core::{fmt, num::NonZeroU64, time::Duration};

@@ -5,7 +5,7 @@
 //! Everything about ordering and durability is decided here.
 //!
 //! This is the low-level interface, for programs with a log or a wire format of their own. **Others start at
-//! [`host`](kotoba_host)**, which follows all rules of this page.
+//! `host`**, which follows all rules of this page.
 //!
 //! # The contract
 //!
@@ -26,10 +26,8 @@
 //!    [`Input::Applied`].
 //! 6. Go to 2.
 //!
-//! The program above keeps its log in a map. [`GroupLog`] keeps one on a disk, with the feature `disk` in files.
+//! The program above keeps its log in a map. `storage::wal::GroupLog` keeps one on a disk, with the feature `disk` in files.
 //! `examples/idle_groups.rs` runs ten thousand groups on three nodes ([`multiraft`](crate::multiraft)).
-//!
-//! [`GroupLog`]: kotoba_storage::wal::GroupLog
 //!
 //! # Defaults
 //!

@@ -148,7 +148,7 @@ pub struct QueryResult {
     /// [`ANSWER_BYTES_MAX`](kotoba_base::limits::ANSWER_BYTES_MAX)).
     pub cut: bool,
     /// Of [`Query::ByLabel`] and [`Query::ByProperty`]: where the rest begins, for
-    /// [`execute_query_from`](crate::KotobaCluster::execute_query_from); empty where nothing is left.
+    /// `execute_query_from`; empty where nothing is left.
     pub resume: Bytes,
 }
 

@@ -9,7 +9,8 @@ use super::config::{ConfigError, in_bytes};
 /// What statements may use on one node. Sizes left at `None` follow `memory_bytes`; `docs/limits.md` has the formulas.
 ///
 /// ```
-/// let mut limits = kotoba_db_cluster::ResourceLimits::default();
+/// # use kotoba_db_cluster_rpc::types::ResourceLimits;
+/// let mut limits = ResourceLimits::default();
 /// limits.memory_bytes = Some(2 << 30);
 /// limits.transaction_timeout = Some(std::time::Duration::from_secs(60));
 /// assert!(limits.check().is_ok());

@@ -119,7 +119,7 @@ impl ReplicationManager {
     }
 
     /// Records that `node` is suspected to have failed: it counts as suspected until it is seen
-    /// again. If [`rebalance`](crate::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
+    /// again. If [`rebalance`](kotoba_consensus::placement::manager::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
     /// gossip holds it failed, without the usual delay. A node that is alive keeps them.
     ///
     /// # Errors

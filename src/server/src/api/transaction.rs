@@ -38,7 +38,7 @@ impl Transaction {
     /// Makes all changes, or none.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`](crate::ErrorCode::Conflict) where another transaction was in the way: nothing has changed, and
+    /// [`ErrorCode::Conflict`] where another transaction was in the way: nothing has changed, and
     /// the whole transaction can be run again. [`KotobaCluster::transaction`] does that.
     pub async fn commit(self) -> Result<(), ClusterError> {
         self.0.commit_embedded().await
@@ -252,7 +252,7 @@ impl KotobaCluster {
     /// An error gives it up.
     ///
     /// ```
-    /// # use kotoba_db_cluster::{ClusterError, KotobaCluster, Parameters};
+    /// # use {kotoba_db_cluster_server::api::{KotobaCluster, Parameters}, kotoba_rpc::error::ClusterError};
     /// # async fn example(cluster: &KotobaCluster) -> Result<(), ClusterError> {
     /// let moved = cluster
     ///     .transaction(|transaction| {

@@ -9,6 +9,7 @@ use std::{
 use kotoba_runtime::fs::{self, File, OpenOptions, TryLockError};
 
 /// The file whose lock stands for the directory.
+#[cfg_attr(not(feature = "node"), expect(unreachable_pub, reason = "exported only to a node"))]
 pub const LOCK_FILE: &str = "LOCK";
 
 /// Holds a data directory for this process until dropped, or until the process ends however it may.
