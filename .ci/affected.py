@@ -6,6 +6,7 @@ features, and build the dependencies again.
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,7 +29,7 @@ READERS = {
     "tests/regex/": f"{FACADE}-query",
 }
 # Of the tests of real processes, these modules always run, and the others if their file has changed.
-SMOKE_TESTS = ["cli_usage", "kill_leader", "tutorial"]
+SMOKE_TESTS = ["cli_usage", "kill_leader", "metrics", "tutorial"]
 
 
 def cargo(*arguments: str) -> str:
@@ -57,6 +58,15 @@ def affected(changed: list[str], packages: dict[Path, str]) -> set[str]:
     return tested | {package for package in packages.values() if libraries and libraries & dependencies(package)}
 
 
+def process_filters(changed: list[str]) -> list[str]:
+    """No filter, and so all tests, if a module has changed that has only helpers."""
+    modules = {Path(Path(name).parts[2]).stem for name in changed if name.startswith("tests/processes/")} - {"main"}
+    files = [ROOT / f"tests/processes/{module}.rs" for module in modules]
+    if any(file.exists() and not re.search(r"#\[(tokio::)?test", file.read_text()) for file in files):
+        return []
+    return [f"{module}::" for module in SMOKE_TESTS + sorted(modules)]
+
+
 def run(program: Path, directory: Path, *arguments: str) -> None:
     print(f"--- {program.name}", *arguments, flush=True)
     environment = {**os.environ, "CARGO_MANIFEST_DIR": str(directory)}
@@ -75,10 +85,9 @@ def main(changed: list[str]) -> None:
         sys.exit("cargo reported no test program")
     for program in programs:
         directory, name = Path(program["manifest_path"]).parent, program["target"]["name"]
-        # `source` reads every package.
-        if packages[directory] in selected or name == "source":
-            modules = SMOKE_TESTS + [Path(path).stem for path in changed if path.startswith("tests/processes/")]
-            filters = [f"{module}::" for module in modules] if name == "processes" else []
+        # These two read the source of every package.
+        if packages[directory] in selected or name in ("source", "kotoba_db_cluster_base"):
+            filters = process_filters(changed) if name == "processes" else []
             run(Path(program["executable"]), directory, "--quiet", *filters)
     if "kotoba-sim" in selected:
         run(Path(metadata["target_directory"]) / "debug/kotoba-sim", ROOT, "corpus", "sim/corpus")

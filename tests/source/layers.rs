@@ -203,3 +203,16 @@ fn the_consensus_crate_is_a_default_member() {
     let members = include_str!("../../Cargo.toml").lines().find(|line| line.starts_with("default-members"));
     assert!(members.is_some_and(|line| line.contains("\"src/consensus\"")), "{members:?}");
 }
+
+/// `cargo vendor` and `cargo package` copy each crate on its own.
+#[test]
+fn no_crate_compiles_a_file_outside_of_its_package() {
+    let mut all = Vec::new();
+    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &[], &mut all);
+    for (file, _) in all {
+        let depth =
+            Path::new(&file).ancestors().skip(1).position(|folder| folder.join("Cargo.toml").exists());
+        let outside = format!("!(\"{}", "../".repeat(depth.expect("a package") + 1));
+        assert!(!fs::read_to_string(&file).expect("readable source").contains(&outside), "{file}");
+    }
+}

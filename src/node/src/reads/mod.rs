@@ -276,7 +276,7 @@ impl Reads {
 
     // ------------------------------------------------------------ how fresh
 
-    /// Returns, with the index, once this node's replica is as fresh as the context say.
+    /// Returns, with the index, once this node's replica is as fresh as the context says.
     pub(crate) async fn freshen(
         &self,
         partition: PartitionId,

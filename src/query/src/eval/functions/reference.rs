@@ -1,6 +1,7 @@
 //! The rows of `SHOW FUNCTIONS`, read from the reference page. Tests ensure that the page lists every function.
 
-const PAGE: &str = include_str!("../../../../../docs/functions.md");
+/// Read through a link inside this package, which `cargo vendor` and `cargo package` copy on its own.
+const PAGE: &str = include_str!("../../../functions.md");
 
 #[derive(Debug)]
 pub(crate) struct Entry {
