@@ -122,3 +122,24 @@ fn completions_and_manual_pages_know_the_flags() {
     let code = kotoba_db_cluster::ErrorCode::File.to_string();
     refused(&["manual", page.to_str().unwrap()], 1, &code, "kotoba-cluster-import.1");
 }
+
+#[test]
+fn bash_completes_subcommands_and_their_flags() {
+    let script = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&script, run(&["completions", "bash"]).stdout).unwrap();
+    let complete = r#"source "$0"; COMP_WORDS=(kotoba-cluster "$@") COMP_CWORD=$#
+        function=$(complete -p kotoba-cluster | sed 's/.*-F //; s/ .*//')
+        "$function" kotoba-cluster "${COMP_WORDS[$#]}" "${COMP_WORDS[$# - 1]}"; echo "${COMPREPLY[*]}""#;
+    for (line, expected) in [
+        ("impo", "import"),
+        ("--node-i", "--node-id"),
+        ("import --dry", "--dry-run"),
+        ("node hist", "history"),
+        ("node history --hel", "--help"),
+        ("completions zs", "zsh"),
+    ] {
+        let mut bash = Command::new("bash");
+        let output = bash.args(["-c", complete]).arg(script.path()).args(line.split(' ')).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), expected, "{line}: {output:?}");
+    }
+}

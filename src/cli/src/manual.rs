@@ -12,7 +12,12 @@ pub(super) fn completions(shell: Shell) -> Result<ExitCode, ClusterError> {
     // Buffered, because the generator panics at a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), "kotoba-cluster", &mut script);
-    output::write(&script)?;
+    let mut script = String::from_utf8_lossy(&script).into_owned();
+    if shell == Shell::Bash {
+        // clap_complete 4.6 escapes a hyphen in the program's name in two ways, and so never matches a subcommand.
+        script = script.replace("kotoba__subcmd__cluster", "kotoba__cluster");
+    }
+    output::write(script.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }
 
