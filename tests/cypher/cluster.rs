@@ -89,21 +89,36 @@ pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
     });
 }
 
-async fn run_features(cluster: &Cluster) {
+/// Runs the feature files, with a new cluster for each group of so many. Emptying a graph scans all that was ever deleted in it,
+/// so the time for one cluster grows with the square of its scenarios.
+fn run_features(size: usize, files_per_cluster: usize) {
     let (mut files, _) = features::own_files();
     files.retain(|file| !file.parent().is_some_and(|directory| directory.ends_with("in_memory")));
-    let outcomes = features::run(&files, async || Ok(cluster.emptied().await)).await;
-    features::assert_passed(&format!("a cluster of {}", cluster.nodes.len()), &outcomes);
+    let mut outcomes = Vec::new();
+    for group in files.chunks(files_per_cluster) {
+        with_cluster(size, async |cluster| {
+            outcomes.extend(features::run(group, async || Ok(cluster.emptied().await)).await);
+        });
+    }
+    features::assert_passed(&format!("a cluster of {size}"), &outcomes);
 }
 
 #[test]
 fn features_on_one_node() {
-    with_cluster(1, run_features);
+    run_features(1, 1);
 }
 
 #[test]
 fn features_on_three_nodes() {
-    with_cluster(3, run_features);
+    run_features(3, 2);
+}
+
+#[test]
+#[ignore = "slow: .ci/full slow-tests"]
+fn features_beside_all_that_earlier_ones_deleted() {
+    for size in [1, 3] {
+        run_features(size, usize::MAX);
+    }
 }
 
 #[test]
