@@ -9,6 +9,8 @@ import os
 import re
 import subprocess
 import sys
+from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +30,26 @@ READERS = {
     "tests/raft/": "kotoba-fuzz",
     "tests/regex/": f"{FACADE}-query",
 }
+# The facade's files outside of these folders are compiled into none of its tests, apart from the pages of these programs.
+FACADE_CODE = {"src", "tests", "examples"}
+PAGE_TESTS = {"engine", "processes"}
+# Slow tests that depend on the whole facade, but call only one package: by program, then by the prefix of their names.
+SUBJECTS = {
+    "allocations": {"": f"{FACADE}-host"},
+    "cypher": {"features::": f"{FACADE}-query", "random::": f"{FACADE}-query"},
+    "engine": {"": f"{FACADE}-host"},
+    "kotoba_fuzz": {
+        "mutation::cypher_run": f"{FACADE}-query",
+        "mutation::graph_ops": f"{FACADE}-graph",
+        "mutation::raft_step": f"{FACADE}-host",
+        "mutation::wal_recover": f"{FACADE}-storage",
+        "mutation::wire_decode": f"{FACADE}-rpc",
+        "mutation::world": "kotoba-sim",
+    },
+    "query_resources": {"": f"{FACADE}-query"},
+    "raft_chaos": {"": f"{FACADE}-host"},
+    "store": {"": f"{FACADE}-storage"},
+}
 # Of the tests of real processes, these modules always run, and the others if their file has changed.
 SMOKE_TESTS = ["cli_usage", "kill_leader", "metrics", "tutorial"]
 
@@ -36,26 +58,52 @@ def cargo(*arguments: str) -> str:
     return subprocess.run(["cargo", *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
+@cache
 def dependencies(package: str) -> set[str]:
     """The package, and what it is built from with the features that it asks for."""
     tree = cargo("tree", "--locked", "--package", package, "--prefix=none", "--edges=normal,dev")
     return {line.split()[0] for line in tree.splitlines() if line}
 
 
-def affected(changed: list[str], packages: dict[Path, str]) -> set[str]:
+@dataclass
+class Change:
+    # Packages whose own code or test data has changed.
+    edited: set[str]
+    # Those of them whose library has changed.
+    libraries: set[str]
+    has_other_files: bool = False
+
+    def reaches(self, package: str) -> bool:
+        return bool(self.libraries and self.libraries & dependencies(package))
+
+    def skipped(self, package: str, program: str) -> list[str]:
+        """The prefixes of the names of the program's tests that the change cannot affect."""
+        # The first two read the source of every package.
+        if program in ("source", "kotoba_db_cluster_base") or package in self.edited or FACADE in self.libraries:
+            return []
+        if self.has_other_files and program in PAGE_TESTS:
+            return []
+        if not self.reaches(package):
+            return [""]
+        return [prefix for prefix, subject in SUBJECTS.get(program, {}).items() if not self.reaches(subject)]
+
+
+def classify(changed: list[str], packages: dict[Path, str]) -> Change:
     if {"Cargo.toml", "Cargo.lock"} & set(changed):
-        return set(packages.values())
-    tested: set[str] = set()
-    libraries: set[str] = set()
+        return Change(set(packages.values()), set(packages.values()))
+    change = Change(set(), set())
     for name in changed:
         path = ROOT / name
         directory = next(parent for parent in path.parents if parent in packages)
         part = path.relative_to(directory).parts[0]
-        tested.add(packages[directory])
-        tested.update(reader for prefix, reader in READERS.items() if name.startswith(prefix))
-        if part == "src" or (directory != ROOT and part not in LEAVES):
-            libraries.add(packages[directory])
-    return tested | {package for package in packages.values() if libraries and libraries & dependencies(package)}
+        change.edited.update(reader for prefix, reader in READERS.items() if name.startswith(prefix))
+        if directory == ROOT and part not in FACADE_CODE:
+            change.has_other_files = True
+            continue
+        change.edited.add(packages[directory])
+        if part not in LEAVES:
+            change.libraries.add(packages[directory])
+    return change
 
 
 def process_filters(changed: list[str]) -> list[str]:
@@ -76,8 +124,8 @@ def run(program: Path, directory: Path, *arguments: str) -> None:
 def main(changed: list[str]) -> None:
     metadata = json.loads(cargo("metadata", "--no-deps", "--format-version=1"))
     packages = {Path(package["manifest_path"]).parent: package["name"] for package in metadata["packages"]}
-    selected = affected(changed, packages)
-    print("affected:", ", ".join(sorted(selected)) or "no package", flush=True)
+    change = classify(changed, packages)
+    print("edited:", ", ".join(sorted(change.edited)) or "no package", flush=True)
     build = cargo("test", "--workspace", "--all-features", "--locked", "--no-run", "--message-format=json-render-diagnostics")
     messages: list[dict[str, Any]] = [json.loads(line) for line in build.splitlines()]
     programs = [message for message in messages if message.get("executable") and message["profile"]["test"]]
@@ -85,11 +133,11 @@ def main(changed: list[str]) -> None:
         sys.exit("cargo reported no test program")
     for program in programs:
         directory, name = Path(program["manifest_path"]).parent, program["target"]["name"]
-        # These two read the source of every package.
-        if packages[directory] in selected or name in ("source", "kotoba_db_cluster_base"):
-            filters = process_filters(changed) if name == "processes" else []
+        skipped = change.skipped(packages[directory], name)
+        if "" not in skipped:
+            filters = process_filters(changed) if name == "processes" else [f"--skip={prefix}" for prefix in skipped]
             run(Path(program["executable"]), directory, "--quiet", *filters)
-    if "kotoba-sim" in selected:
+    if "" not in change.skipped("kotoba-sim", "kotoba_sim"):
         run(Path(metadata["target_directory"]) / "debug/kotoba-sim", ROOT, "corpus", "sim/corpus")
 
 
