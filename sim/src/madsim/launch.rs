@@ -193,6 +193,12 @@ fn build(
         .env("RUSTFLAGS", flags)
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .stdin(Stdio::null());
+    // `cargo run` sets these, and `ring`'s build script watches them: started in another way, this would build it all again.
+    for (name, _) in env::vars_os() {
+        if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
+    }
     let has_progress_bar = priority == Priority::Normal && io::stderr().is_terminal();
     let built = if has_progress_bar { cargo.status() } else { with_heartbeat(talk, || cargo.status()) };
     if built.map_err(LaunchError::NoCargo)?.success() { Ok(program) } else { Err(LaunchError::Unbuilt) }
