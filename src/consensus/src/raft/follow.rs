@@ -180,7 +180,6 @@ impl Replica {
 
     /// Restores a stored commit index before the first input, as far as the log is readable. There is no [`Output::Commit`]
     /// for it: the caller applies the entries up to [`Replica::commit`].
-    #[cfg(any(feature = "node", test))]
     #[doc(hidden)]
     pub fn restore_commit(&mut self, index: Index) {
         if !self.settings.witness && !self.damaged {
