@@ -71,14 +71,15 @@ class Change:
     edited: set[str]
     # Those of them whose library has changed.
     libraries: set[str]
+    # Whether a file of the facade outside of FACADE_CODE has changed, such as a page of the docs.
     has_other_files: bool = False
 
     def reaches(self, package: str) -> bool:
         return bool(self.libraries and self.libraries & dependencies(package))
 
     def skipped(self, package: str, program: str) -> list[str]:
-        """The prefixes of the names of the program's tests that the change cannot affect."""
-        # The first two read the source of every package.
+        """The prefixes of the names of the program's tests that the change cannot affect. The empty prefix means all."""
+        # The tests of `source` and of the base crate read the source of every package.
         if program in ("source", "kotoba_db_cluster_base") or package in self.edited or FACADE in self.libraries:
             return []
         if self.has_other_files and program in PAGE_TESTS:

@@ -89,7 +89,7 @@ pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
     });
 }
 
-/// Runs the feature files, with a new cluster for each group of so many. Emptying a graph scans all that was ever deleted in it,
+/// Runs the feature files, with a new cluster for every `files_per_cluster`. Emptying a graph scans all that was ever deleted in it,
 /// so the time for one cluster grows with the square of its scenarios.
 fn run_features(size: usize, files_per_cluster: usize) {
     let (mut files, _) = features::own_files();

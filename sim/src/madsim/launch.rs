@@ -193,7 +193,7 @@ fn build(
         .env("RUSTFLAGS", flags)
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .stdin(Stdio::null());
-    // `cargo run` sets these, and `ring`'s build script watches them: started in another way, this would build it all again.
+    // `cargo run` sets these, and `ring`'s build script watches them. A launcher started without it would rebuild the engine.
     for (name, _) in env::vars_os() {
         if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             cargo.env_remove(name);
