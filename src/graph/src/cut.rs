@@ -189,15 +189,25 @@ pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp,
     Ok(Timestamp(complete.0 + 1))
 }
 
-/// A replica's [closed timestamp](txn::closed_timestamp). Costs one seek for each transaction with intents.
+/// A replica's [closed timestamp](txn::closed_timestamp). Costs two seeks for each transaction with intents.
+///
+/// Any intent of a transaction gives a valid bound. The last in key order is resolved last, so with it the result never decreases.
 pub(super) fn closed_timestamp(
     view: &impl ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Timestamp, StoreError> {
-    let issued = |(key, row): &Row| {
-        let (_, attempt, _) = split_held_key(group, key).ok_or(StoreError::Damaged("a lock"))?;
-        Ok(if row.is_empty() { attempt.age } else { parse_clock(row)?.max(attempt.age) })
+    let issued = |(key, _): &Row| {
+        let (prefix, attempt, _) = split_held_key(group, key).ok_or(StoreError::Damaged("a lock"))?;
+        let order = if mutant!(M383) { Order::Ascending } else { Order::Descending };
+        let mut clock = Ok(Timestamp::ZERO);
+        view.scan(&KeyRange { start: key.clone(), ..KeyRange::prefix(prefix) }, order, &mut |_, row| {
+            if !row.is_empty() {
+                clock = parse_clock(row);
+            }
+            ControlFlow::Break(())
+        })?;
+        Ok(clock?.max(attempt.age))
     };
     let locks: Result<Vec<_>, StoreError> = first_locks(view, group, first)?.iter().map(issued).collect();
     Ok(txn::closed_timestamp(clock_of(view, group)?, locks?))

@@ -77,6 +77,8 @@ pub(crate) struct Partition {
     baseline: Replica,
     /// The baseline's response and digest for each committed entry.
     results: Vec<(Response, u128)>,
+    /// The baseline's closed timestamp when it was last checked.
+    closed: Timestamp,
     pub(crate) replicas: [Replica; REPLICAS],
     pub(crate) leader: Leader,
     /// The previous leader, which may still believe that it leads.
@@ -103,6 +105,7 @@ impl Partition {
             log: Vec::new(),
             baseline: Replica::new(group, level),
             results: Vec::new(),
+            closed: Timestamp::ZERO,
             replicas: std::array::from_fn(|_| Replica::new(group, level)),
             leader: Leader::new(1, 0, Index::ZERO),
             deposed: None,
@@ -186,6 +189,22 @@ impl Partition {
             self.baseline.apply(&[(Index(index as u64), Term(entry.term), &entry.payload)]).remove(0);
         self.results.push((response, self.baseline.machine.digest()));
         Some((index, entry, &self.results[index - 1].0))
+    }
+
+    /// Checks that no entry has lowered the closed timestamp. Else a restarted replica would refuse a snapshot that it had offered.
+    pub(crate) fn check_closed_timestamp(&mut self) -> Verdict {
+        // Earlier levels serve no weak reads.
+        if self.baseline.machine.level() < FeatureLevel::CHANGE_ROWS {
+            return Ok(());
+        }
+        let (group, closed) = (self.baseline.group, self.baseline.closed_after_restart());
+        let before = std::mem::replace(&mut self.closed, closed);
+        ensure!(
+            before <= closed,
+            Invariant,
+            "the closed timestamp of {group} fell from {before} to {closed}"
+        );
+        Ok(())
     }
 
     /// Applies committed entries up to `index` on a replica, in one batch.

@@ -14,7 +14,7 @@ use kotoba_db_cluster::{
     },
     raft::{GroupId, Index, Position, Term},
     storage::graph_store::StoreError,
-    txn::Record,
+    txn::{Record, Timestamp},
 };
 
 use super::store::{Store, around_next_commit, intact};
@@ -71,6 +71,11 @@ impl Replica {
         for table in CachedTable::ALL.into_iter().filter(|_| self.applied() % 2 == 1) {
             intact(self.store.cache(self.group, table, usize::MAX));
         }
+    }
+
+    /// The closed timestamp that follows from the stored rows alone.
+    pub(super) fn closed_after_restart(&self) -> Timestamp {
+        intact(CachingStore::new(self.durable.clone()).closed(self.group, Timestamp(u64::MAX)))
     }
 
     /// Replaces the state with a snapshot of another replica.

@@ -72,6 +72,7 @@ fn commit(world: &mut World, partition: usize) -> Verdict {
     if let Response::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) = response {
         ensure!(at <= clock, Invariant, "partition {partition} has clock {clock} after a commit at {at}");
     }
+    world.partitions[partition].check_closed_timestamp()?;
     if let (Purpose::Write(id), Response::Single(Ok(receipt), _)) = (purpose, &response) {
         register_edge(world, id, receipt.cid);
     }

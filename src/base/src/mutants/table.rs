@@ -781,4 +781,6 @@ mutants! {
         "a new leader that commits below that timestamp";
     M382 Transactions Safety "a replica says that nothing has changed when the change is collected",
         "a replica that applies a write and its collection in one batch";
+    M383 Transactions Safety "the closed timestamp follows a transaction's first intent, and so can decrease",
+        "chunks that are locked at different clocks, and resolved in several entries";
 }
