@@ -99,23 +99,28 @@ def fresh_clone(commit: str) -> Iterator[Path]:
         yield Path(directory)
 
 
+def measure(name: str, commit: str) -> Seconds:
+    with fresh_clone(commit) as clone:
+        seconds = MEASURES[name](clone)
+    print(f"{commit}: {seconds}", file=sys.stderr)
+    return seconds
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("measures", nargs="+", choices=MEASURES)
     parser.add_argument("--commit", default="HEAD")
     parser.add_argument("--baseline", default="4e3137c6")
+    parser.add_argument("--no-baseline", action="store_true", help="time only the commit")
     options = parser.parse_args()
     print(f"| seconds | {options.baseline} | {options.commit} | ratio |\n|---|--:|--:|--:|", flush=True)
-    for measure in options.measures:
-        results: list[Seconds] = []
-        for commit in (options.commit, options.baseline):
-            with fresh_clone(commit) as clone:
-                results.append(MEASURES[measure](clone))
-            print(f"{commit}: {results[-1]}", file=sys.stderr)
-        ours, baseline = results
-        for name, seconds in ours.items():
-            before = baseline[name if name in baseline else COLD_RUN]
-            print(f"| {name} | {before:.0f} | {seconds:.0f} | {seconds / before:.2f} |", flush=True)
+    for name in options.measures:
+        ours = measure(name, options.commit)
+        baseline = {} if options.no_baseline else measure(name, options.baseline)
+        for row, seconds in ours.items():
+            before = baseline.get(row, baseline.get(COLD_RUN))
+            cells = (f"{before:.0f}", f"{seconds / before:.2f}") if before else ("", "")
+            print(f"| {row} | {cells[0]} | {seconds:.0f} | {cells[1]} |", flush=True)
 
 
 if __name__ == "__main__":

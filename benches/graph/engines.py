@@ -213,9 +213,11 @@ class BoltConnection:
 class Ours(Engine):
     connection: BoltConnection
 
-    def __init__(self, directory: Path, port: int, nodes: int = 1, partitions: int | None = None, flags: Sequence[str] = ()) -> None:
+    def __init__(
+        self, directory: Path, port: int, nodes: int = 1, partitions: int | None = None, flags: Sequence[str] = (), program: str = ""
+    ) -> None:
         super().__init__(directory, port)
-        self.program = os.path.abspath(os.environ["KOTOBA_CLUSTER"])
+        self.program = os.path.abspath(program or os.environ["KOTOBA_CLUSTER"])
         self.addresses = [f"127.0.0.1:{port + 2 * n + 1}" for n in range(nodes)]
         self.partitions = [f"--partitions={partitions}"] if partitions else []
         self.flags = [*self.partitions, *flags]
