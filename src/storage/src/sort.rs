@@ -19,12 +19,25 @@ const LENGTHS_BYTES: usize = 8;
 /// Bytes of a run that are read or written at a time.
 const IO_BYTES: usize = 64 << 10;
 
+/// When a [`Sorter`] spills, and how many runs it merges at once.
+#[derive(Clone, Copy, Debug)]
+pub struct SortLimits {
+    buffer_bytes: usize,
+    runs_max: usize,
+}
+
+impl SortLimits {
+    /// The limits of the product.
+    pub const DEFAULT: Self = Self { buffer_bytes: SORT_BUFFER_BYTES, runs_max: SORT_RUNS_MAX };
+    /// For unit tests: little data spills, and is merged in several passes.
+    pub const TINY: Self = Self { buffer_bytes: 2048, runs_max: 3 };
+}
+
 /// Collects records to be read in the order of their keys. Equal keys keep the order of their arrival.
 #[derive(Debug)]
 pub struct Sorter {
     directory: PathBuf,
-    buffer_bytes: usize,
-    runs_max: usize,
+    limits: SortLimits,
     buffer: Buffer,
     spill: Option<Spill>,
 }
@@ -40,11 +53,9 @@ enum Source {
 }
 
 impl Sorter {
-    /// One that spills into `directory`. Unit tests spill and merge in several passes with little data.
-    pub fn new(directory: &Path) -> Self {
-        let (buffer_bytes, runs_max) =
-            if cfg!(test) { (2048, 3) } else { (SORT_BUFFER_BYTES, SORT_RUNS_MAX) };
-        Self { directory: directory.into(), buffer_bytes, runs_max, buffer: Buffer::default(), spill: None }
+    /// One that spills into `directory`.
+    pub fn new(directory: &Path, limits: SortLimits) -> Self {
+        Self { directory: directory.into(), limits, buffer: Buffer::default(), spill: None }
     }
 
     /// Adds a record, whose key and value are given in parts.
@@ -53,7 +64,7 @@ impl Sorter {
     /// If a run cannot be written.
     pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) -> io::Result<()> {
         let record_bytes = LENGTHS_BYTES + length(key) + length(value) + size_of::<Slot>();
-        if self.buffer.bytes() + record_bytes > self.buffer_bytes {
+        if self.buffer.bytes() + record_bytes > self.limits.buffer_bytes {
             self.spill()?;
         }
         self.buffer.push(key, value);
@@ -74,9 +85,9 @@ impl Sorter {
         };
         drop(self.buffer);
         let (mut file, mut runs) = spill.finish()?;
-        while runs.len() > self.runs_max {
+        while runs.len() > self.limits.runs_max {
             let mut longer = Spill::new(&self.directory)?;
-            for runs in runs.chunks(self.runs_max) {
+            for runs in runs.chunks(self.limits.runs_max) {
                 let mut merge = Merge::new(&file, runs)?;
                 while let Some(record) = merge.record() {
                     longer.write(record)?;
@@ -344,12 +355,12 @@ mod tests {
             records in vec((prop_oneof![vec(0..2_u8, 0..4), vec(0..1_u8, 15..19)], 0..2_u8, 0..400_usize), 0..400),
         ) {
             let directory = tempfile::tempdir().unwrap();
-            let (mut sorter, mut expected) = (Sorter::new(directory.path()), Vec::new());
+            let (mut sorter, mut expected) = (Sorter::new(directory.path(), SortLimits::TINY), Vec::new());
             for (number, (key, last, size)) in records.into_iter().enumerate() {
                 // Some are larger than the buffer, and than what is read at a time.
                 let padding = vec![7; if size < 4 { IO_BYTES + size } else { size / 8 }];
                 sorter.push(&[&key, &[last]], &[&number.to_le_bytes(), &padding]).unwrap();
-                prop_assert!(sorter.buffer.slots.len() == 1 || sorter.buffer.bytes() <= sorter.buffer_bytes);
+                prop_assert!(sorter.buffer.slots.len() == 1 || sorter.buffer.bytes() <= sorter.limits.buffer_bytes);
                 expected.push(([&key[..], &[last]].concat(), [&number.to_le_bytes()[..], &padding].concat()));
             }
             expected.sort_by(|left, right| left.0.cmp(&right.0));

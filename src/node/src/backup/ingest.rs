@@ -10,7 +10,7 @@ use kotoba_storage::{
     sort::{Sorted, Sorter},
 };
 
-use super::{Backup, failed, file_name, unsortable};
+use super::{Backup, SORT_LIMITS, failed, file_name, unsortable};
 use crate::state::graph_dir::TABLES;
 
 type Row = (Vec<u8>, Vec<u8>);
@@ -53,7 +53,7 @@ impl Backup<'_> {
     }
 
     fn sorted_rows(&self, partition: PartitionId, spill_dir: &Path) -> Result<Sorted, ClusterError> {
-        let (path, mut rows) = (self.dir.join(file_name(partition)), Sorter::new(spill_dir));
+        let (path, mut rows) = (self.dir.join(file_name(partition)), Sorter::new(spill_dir, SORT_LIMITS));
         let read = File::open(&path).map_err(Into::into).and_then(|file| {
             let mut push = |key: &[u8], value: &[&[u8]]| rows.push(&[key], value).map_err(unsortable);
             let cut = &self.cuts[partition.0 as usize];

@@ -47,6 +47,7 @@ use kotoba_rpc::{
 use kotoba_runtime::fs::{self, File};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError, TablesStore},
+    sort::SortLimits,
     wal::{DataDirLock, LOCK_FILE, LogId, OsDisk, WalOptions, WalWriter},
 };
 use kotoba_txn::Timestamp;
@@ -73,6 +74,7 @@ const FORMAT: u32 = 1;
 const UNFINISHED: &str = "unfinished";
 /// Where a repartitioned backup is within that, until it is restored.
 const REWRITTEN: &str = "rewritten";
+const SORT_LIMITS: SortLimits = if cfg!(test) { SortLimits::TINY } else { SortLimits::DEFAULT };
 
 /// What `backup.json` says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

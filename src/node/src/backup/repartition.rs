@@ -26,7 +26,7 @@ use kotoba_storage::{
 use kotoba_txn::Timestamp;
 
 use super::{
-    Backup, Manifest, failed, file_name, unsortable,
+    Backup, Manifest, SORT_LIMITS, failed, file_name, unsortable,
     writer::{BackupWriter, Shape},
 };
 
@@ -72,7 +72,7 @@ impl Rewritten {
         };
         let classes = greatest_common_divisor(backup.partition_count(), wanted.partitions);
         for class in 0..classes {
-            let mut sessions = Sorter::new(dir);
+            let mut sessions = Sorter::new(dir, SORT_LIMITS);
             for partition in residue_class(class, classes, backup.partition_count()) {
                 rewrite.move_partition(partition, wanted.keeps_sessions.then_some(&mut sessions))?;
                 (backup.progress)();
@@ -134,7 +134,7 @@ impl Rewrite<'_> {
     ) -> Result<(), ClusterError> {
         let gap = self.shape.position.index.0 - self.backup.positions[partition.0 as usize].index.0;
         let (mut log, mut constraints, mut has_intents) =
-            (Sorter::new(self.dir), self.constraints.take(), false);
+            (Sorter::new(self.dir, SORT_LIMITS), self.constraints.take(), false);
         self.each_item(partition, &mut |key, value| {
             let pushed = match (Role::of(key, value)?, &mut sessions) {
                 (Role::Version(index), _) => {

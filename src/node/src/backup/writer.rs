@@ -19,7 +19,7 @@ use kotoba_graph::{
 use kotoba_rpc::error::ClusterError;
 use kotoba_storage::sort::{Sorted, Sorter};
 
-use super::{SavedPartition, file_name, unwritable};
+use super::{SORT_LIMITS, SavedPartition, file_name, unwritable};
 
 /// What all partitions of a new backup have in common.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ pub struct Written {
 
 impl BackupWriter {
     pub fn new(dir: &Path, shape: Shape) -> Self {
-        Self { dir: dir.into(), shape, items: Sorter::new(dir) }
+        Self { dir: dir.into(), shape, items: Sorter::new(dir, SORT_LIMITS) }
     }
 
     /// # Errors

@@ -13,7 +13,7 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_storage::sort::{Sorted, Sorter};
 use serde::{Deserialize, Serialize};
 
-use super::{decode, encode, nodes::Names, unsortable};
+use super::{SORT_LIMITS, decode, encode, nodes::Names, unsortable};
 use crate::{
     files::{at, no_room},
     import::{
@@ -66,7 +66,12 @@ pub(super) struct Edges {
 
 impl Edges {
     pub(super) fn new(spill_dir: &Path) -> Self {
-        Self { spill_dir: spill_dir.into(), by_source: Sorter::new(spill_dir), count: 0, names_cids: false }
+        Self {
+            spill_dir: spill_dir.into(),
+            by_source: Sorter::new(spill_dir, SORT_LIMITS),
+            count: 0,
+            names_cids: false,
+        }
     }
 
     /// Whether any end is named by a CID.
@@ -131,7 +136,7 @@ impl Edges {
     fn join_sources(self, names: &mut Names, dangling: &mut Dangling) -> Result<Sorted, ClusterError> {
         let progress = Progress::new("sources", self.count);
         let (mut edges, mut by_target) =
-            (self.by_source.finish().map_err(unsortable)?, Sorter::new(&self.spill_dir));
+            (self.by_source.finish().map_err(unsortable)?, Sorter::new(&self.spill_dir, SORT_LIMITS));
         while let Some((key, record)) = edges.peek() {
             let (occurrence, rest) = decode::<Occurrence<'_>>(record)?;
             let (content, _) = decode::<Content<'_>>(rest)?;

@@ -22,6 +22,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::config::ClusterConfig,
 };
+use kotoba_storage::sort::SortLimits;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -35,6 +36,7 @@ use super::{
 };
 use crate::{files::at, output, progress::Progress};
 
+const SORT_LIMITS: SortLimits = if cfg!(test) { SortLimits::TINY } else { SortLimits::DEFAULT };
 /// Every entity is written by the first entry of a new log.
 const POSITION: Position = Position::new(Index(2), Term(1));
 /// What the manifest names as the cluster that was saved.

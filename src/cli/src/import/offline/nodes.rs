@@ -7,7 +7,7 @@ use kotoba_node::backup::{BackupWriter, Shape};
 use kotoba_rpc::error::ClusterError;
 use kotoba_storage::sort::{Sorted, Sorter};
 
-use super::{decode, encode, unsortable};
+use super::{SORT_LIMITS, decode, encode, unsortable};
 use crate::{
     files::at,
     import::{
@@ -46,7 +46,12 @@ pub(super) struct Names(Sorted);
 
 impl Nodes {
     pub(super) fn new(spill_dir: &Path) -> Self {
-        Self { spill_dir: spill_dir.into(), by_name: Sorter::new(spill_dir), count: 0, recent: Vec::new() }
+        Self {
+            spill_dir: spill_dir.into(),
+            by_name: Sorter::new(spill_dir, SORT_LIMITS),
+            count: 0,
+            recent: Vec::new(),
+        }
     }
 
     /// Whether this name was asked for a short while ago.
@@ -77,7 +82,7 @@ impl Nodes {
         drop(self.recent);
         let progress = Progress::new("nodes", self.count);
         let (mut nodes, mut names) =
-            (self.by_name.finish().map_err(unsortable)?, Sorter::new(&self.spill_dir));
+            (self.by_name.finish().map_err(unsortable)?, Sorter::new(&self.spill_dir, SORT_LIMITS));
         let (mut tally, mut last, mut conflict) = (Tally::default(), None, None::<(Place, String)>);
         while let Some((key, record)) = nodes.peek() {
             let ((place, name, identity), block) = decode::<(Place, &str, Cid)>(record)?;
