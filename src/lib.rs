@@ -12,6 +12,11 @@
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+/// The clock, disk and network that a simulator gives to its nodes.
+#[cfg(all(feature = "node", madsim))]
+pub mod runtime {
+    pub use kotoba_runtime::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, install};
+}
 /// Observes the replicas of a simulated node.
 #[cfg(madsim)]
 pub mod watcher {
@@ -85,9 +90,6 @@ pub use kotoba_rpc::{
         StoreTuning, Table, TlsConfig, Tuning, Version,
     },
 };
-#[cfg(all(feature = "node", madsim))]
-#[doc(inline)]
-pub use kotoba_runtime as runtime;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use kotoba_server::api;

@@ -47,6 +47,7 @@ pub enum Step {
 
 impl Step {
     /// The step that proposes this entry.
+    #[doc(hidden)]
     pub const fn of<W, R>(entry: &Entry<W, R>) -> Self {
         match entry {
             Entry::Lock { .. } | Entry::Stage { .. } | Entry::Renew { .. } => Self::Prewrite,
@@ -59,12 +60,14 @@ impl Step {
 
     /// Puts a failpoint before and after `work`.
     #[cfg(not(madsim))]
+    #[doc(hidden)]
     pub const fn run<F: Future>(self, _: GroupId, work: F) -> F {
         work
     }
 
     /// Puts a failpoint before and after `work`.
     #[cfg(madsim)]
+    #[doc(hidden)]
     pub async fn run<F: Future>(self, group: GroupId, work: F) -> F::Output {
         let Some(probe) = PROBE.get() else { return work.await };
         probe.reach(Failpoint::Before(self), group).await;

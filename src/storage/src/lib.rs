@@ -4,7 +4,6 @@
 //! The log's byte format, recovery and writer are pure and reach the disk through a trait; with the
 //! feature `disk` there is a disk of files and a lock on the data directory, with `node` a thread that writes.
 #![cfg_attr(not(feature = "std"), no_std)]
-#![cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no tables"))]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
@@ -20,9 +19,9 @@ pub mod graph_store;
 #[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
 #[doc(hidden)]
 pub mod shared_map;
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 #[doc(hidden)]
 pub mod sort;
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 pub(crate) mod tables;
 pub mod wal;

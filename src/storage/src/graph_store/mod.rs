@@ -8,32 +8,32 @@
 
 mod batch;
 mod buffered;
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 mod fjall;
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 mod key_length;
 mod memory;
 #[cfg(feature = "redb")]
 mod redb;
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 mod tables;
 #[cfg(test)]
 mod tests;
 
 #[doc(hidden)]
 pub use self::batch::{Change, Known};
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 pub use self::fjall::{Compaction, FjallStore, FjallView, StoreOptions};
 #[cfg(feature = "redb")]
 pub use self::redb::{RedbStore, RedbView};
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 pub use self::tables::{TablesStore, TablesView};
 pub use self::{
     batch::{Batch, BatchIntoIter},
     buffered::{BufferedStore, BufferedView},
     memory::{MemoryStore, MemoryView},
 };
-#[cfg(all(feature = "node", not(madsim)))]
+#[cfg(feature = "node")]
 pub use crate::tables::TablesOptions;
 
 use std::ops::ControlFlow;
