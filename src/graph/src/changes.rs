@@ -67,7 +67,7 @@ pub(super) fn timestamp_of(key: &[u8]) -> Option<Timestamp> {
 }
 
 /// The highest timestamp that has a change row.
-pub(super) fn newest(view: &impl ReadView, group: GroupId) -> Result<Option<Timestamp>, StoreError> {
+pub(super) fn newest(view: &dyn ReadView, group: GroupId) -> Result<Option<Timestamp>, StoreError> {
     let mut newest = None;
     view.scan(&KeyRange::prefix(&rows::key(group, CHANGE, &[])), Order::Descending, &mut |key, _| {
         newest = timestamp_of(key);
@@ -78,7 +78,7 @@ pub(super) fn newest(view: &impl ReadView, group: GroupId) -> Result<Option<Time
 
 /// The log index of the first change row from a timestamp on.
 pub(super) fn first_index_from(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     timestamp: Timestamp,
 ) -> Result<Option<Index>, StoreError> {
@@ -91,16 +91,16 @@ pub(super) fn first_index_from(
 }
 
 /// Reads a range of change rows.
-pub(super) struct ChangeScan<'a, V> {
-    view: &'a V,
-    cursor: Cursor<'a, V>,
+pub(super) struct ChangeScan<'a> {
+    view: &'a dyn ReadView,
+    cursor: Cursor<'a>,
     /// The keys, if they are known without a range scan. The view may lack some.
     known: Option<std::slice::Iter<'a, Vec<u8>>>,
 }
 
-impl<'a, V: ReadView> ChangeScan<'a, V> {
+impl<'a> ChangeScan<'a> {
     pub(super) fn new(
-        view: &'a V,
+        view: &'a dyn ReadView,
         mut range: KeyRange,
         after: Option<&[u8]>,
         known: Option<&'a [Vec<u8>]>,

@@ -47,7 +47,7 @@ pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
 
 /// Shows all items behind a key, in order.
 pub(super) fn scan(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     after: Option<&[u8]>,
     visit: Visitor<'_>,
@@ -67,7 +67,7 @@ pub(super) fn scan(
 
 /// Shows the rows of these tables behind a key.
 pub(super) fn plain(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     tables: std::ops::RangeInclusive<u8>,
     after: Option<&[u8]>,
@@ -91,7 +91,7 @@ pub(super) fn plain(
 
 /// Shows the versions of all entities of a table: what others have followed lies apart, in the same order.
 fn versions(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     table: u8,
     after: Option<&[u8]>,
@@ -156,7 +156,7 @@ fn versions(
 ///
 /// # Errors
 /// Where the store fails, or a row is not what it must be.
-pub(super) fn audit(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
+pub(super) fn audit(view: &dyn ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let (mut digest, mut items, mut failure) = (0_u128, 0, None);
     let mut builder = Builder::new(group, false);
     let mut expected =

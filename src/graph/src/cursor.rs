@@ -14,17 +14,16 @@ const BYTES: usize = 256 << 10;
 pub(crate) type Row = (Vec<u8>, Bytes);
 
 /// Reads a range, some rows at a time.
-#[derive(Debug)]
-pub(crate) struct Cursor<'v, V> {
-    view: &'v V,
+pub(crate) struct Cursor<'v> {
+    view: &'v dyn ReadView,
     range: KeyRange,
     rows: VecDeque<Row>,
     read_ahead: usize,
     is_at_end: bool,
 }
 
-impl<'v, V: ReadView> Cursor<'v, V> {
-    pub(crate) fn new(view: &'v V, range: KeyRange) -> Self {
+impl<'v> Cursor<'v> {
+    pub(crate) fn new(view: &'v dyn ReadView, range: KeyRange) -> Self {
         Self { view, range, rows: VecDeque::new(), read_ahead: ROWS_FIRST, is_at_end: false }
     }
 

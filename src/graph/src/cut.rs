@@ -165,7 +165,7 @@ impl Cut {
 ///
 /// # Errors
 /// If the store fails or a row is damaged.
-pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+pub fn complete_below(view: &dyn ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     let table = |table| KeyRange::prefix(&rows::key(group, table, &[]));
     let mut locks = BTreeSet::new();
     let mut held = Cursor::new(view, table(HELD));
@@ -193,7 +193,7 @@ pub fn complete_below(view: &impl ReadView, group: GroupId) -> Result<Timestamp,
 ///
 /// Any intent of a transaction gives a valid bound. The last in key order is resolved last, so with it the result never decreases.
 pub(super) fn closed_timestamp(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Timestamp, StoreError> {
@@ -220,7 +220,7 @@ enum LockedAt {
     Clock(Timestamp),
 }
 
-fn clock_before(view: &impl ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
+fn clock_before(view: &dyn ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
     let (start, end) = (rows::key(group, CLOCK, &[]), rows::key(group, CLOCK, &[&index.to_be_bytes()]));
     let mut clock = Ok(Timestamp::ZERO);
     view.scan(&KeyRange { start, end: Some(end) }, Order::Descending, &mut |_, row| {

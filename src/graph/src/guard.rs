@@ -159,7 +159,7 @@ impl ConstraintSet {
 }
 
 impl Defined {
-    pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+    pub(super) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         view.get(&rows::key(group, GUARD, &[]))?.map_or_else(|| Ok(Self::default()), |row| Self::parse(&row))
     }
 
@@ -168,7 +168,7 @@ impl Defined {
     }
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     pub(super) fn define(&mut self, guard: ConstraintSet) -> Result<Outcome, StoreError> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };

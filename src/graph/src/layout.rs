@@ -47,7 +47,7 @@ pub(super) fn row(level: FeatureLevel, sums: Sums) -> (Bytes, u128) {
 }
 
 /// Where a graph lacks the rows of keys: the row that says it has them.
-pub(super) fn with_keys(view: &impl ReadView, group: GroupId) -> Result<Option<Bytes>, StoreError> {
+pub(super) fn with_keys(view: &dyn ReadView, group: GroupId) -> Result<Option<Bytes>, StoreError> {
     let row = view.get(&key(group))?.unwrap_or_default();
     Ok(row.strip_prefix(&[WITHOUT_KEYS]).map(|rest| [&[TABLES], rest].concat().into()))
 }
@@ -57,8 +57,8 @@ pub(super) fn with_keys(view: &impl ReadView, group: GroupId) -> Result<Option<B
 /// # Errors
 /// Where the store fails or a row is damaged.
 #[cfg(feature = "node")]
-pub fn is_of_old_release(view: &impl ReadView, group: GroupId) -> Result<bool, StoreError> {
-    let is_graph = group != GroupId::META && rows::applied(view, group)?.is_some();
+pub fn is_of_old_release(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
+    let is_graph = group != GroupId::META && rows::applied(&view, group)?.is_some();
     Ok(is_graph && State::of(view, group)? == State::Rows)
 }
 
@@ -67,7 +67,7 @@ impl State {
     ///
     /// # Errors
     /// Where the store fails or the row is damaged.
-    pub(super) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+    pub(super) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         let Some(row) = view.get(&key(group))? else { return Ok(Self::Rows) };
         let state = match row.split_first() {
             Some((&(TABLES | WITHOUT_KEYS), [])) => Some(Self::Content),
@@ -86,7 +86,7 @@ impl State {
     /// Where the store fails or a row is damaged.
     pub(super) fn scan(
         self,
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         after: Option<&[u8]>,
         visit: Visitor<'_>,

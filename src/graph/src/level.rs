@@ -41,16 +41,13 @@ pub fn level_of(view: &impl ReadView, partition: GroupId) -> Result<FeatureLevel
 
 /// From which entry on a partition has change rows.
 pub(super) fn activation_of(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     partition: GroupId,
 ) -> Result<Option<Activation>, StoreError> {
     Ok(stored(view, partition)?.1)
 }
 
-fn stored(
-    view: &impl ReadView,
-    partition: GroupId,
-) -> Result<(FeatureLevel, Option<Activation>), StoreError> {
+fn stored(view: &dyn ReadView, partition: GroupId) -> Result<(FeatureLevel, Option<Activation>), StoreError> {
     match view.get(&key(partition))? {
         Some(row) => parse_row(&row).ok_or(StoreError::Damaged("a partition's feature level")),
         None => Ok((FeatureLevel::FIRST, None)),
@@ -98,7 +95,7 @@ fn parse_number(number: &[u8]) -> Option<FeatureLevel> {
 
 /// Whether every version from a timestamp on has a change row.
 pub(super) fn has_changes_since(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     since: Timestamp,
 ) -> Result<bool, StoreError> {

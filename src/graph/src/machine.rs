@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{Batch, GraphStore, ReadView, StoreError, clear_prefix};
+use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
 use kotoba_txn::{self as txn, Attempt, Rows as _, Timestamp};
 use serde::de::DeserializeOwned;
 
@@ -330,7 +330,7 @@ fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::CHANGE) {
         clear_prefix(store, &rows::key(group, table, &[]))?;
     }
-    let sums = released::convert(store, group, group, |batch| store.commit(batch))?;
+    let sums = released::convert(store, group, group, &mut |batch| store.commit(batch))?;
     let (layout, digest) = layout::row(level::level_of(store, group)?, sums);
     let mut batch = Batch::new();
     batch.put(layout::key(group), layout);
@@ -339,7 +339,7 @@ fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
 }
 
 /// A batch that is being applied.
-pub(super) struct Applying<'s, S> {
+pub(super) struct Applying<'s> {
     pub(super) group: GroupId,
     pub(super) level: FeatureLevel,
     pub(super) activation: Option<Activation>,
@@ -352,12 +352,12 @@ pub(super) struct Applying<'s, S> {
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
     pub(super) living: &'s LiveNodeCache,
-    pub(super) overlay: Overlay<'s, S>,
+    pub(super) overlay: Overlay<'s>,
     /// What the entities that changed add to the digests.
     pub(super) sums: Sums,
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     fn entry(
         &mut self,
         sessions: &mut Sessions,

@@ -91,7 +91,7 @@ fn checksum(key: &[u8; KEY_BYTES]) -> [u8; KEY_BYTES - CHECKED_BYTES] {
 }
 
 /// The allocated id of a stored entity.
-pub(super) fn allocated(view: &impl ReadView, entity: &Stored) -> Result<Option<i64>, StoreError> {
+pub(super) fn allocated(view: &dyn ReadView, entity: &Stored) -> Result<Option<i64>, StoreError> {
     if entity.head.is_truncated || entity.head.kind() == Kind::Node && entity.head.version.is_some() {
         return Ok(entity.head.key.as_deref().and_then(in_key));
     }
@@ -104,7 +104,7 @@ pub(super) fn row_key(group: GroupId, id: i64, entity: Cid) -> [u8; KEY_PREFIX +
 
 /// The identities that may belong to an entity of some kind with this id, each once.
 pub(super) fn candidates(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     kind: Kind,
     id: i64,
@@ -132,7 +132,7 @@ pub(super) fn candidates(
 
 /// An entity, live or deleted, whose allocated id is in a range.
 pub(super) fn any_in(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     ids: &Range<i64>,
 ) -> Result<Option<Cid>, StoreError> {

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ENTITY_BYTES_MAX};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Rows as _;
 
 use crate::{
@@ -76,7 +76,7 @@ macro_rules! permit {
     };
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     /// Carries out an operation, unless its session knows it.
     pub(super) fn operate(
         &mut self,

@@ -58,8 +58,8 @@ enum Now {
 }
 
 /// A store and the changes that a batch makes to it.
-pub(crate) struct Overlay<'s, S> {
-    store: &'s S,
+pub(crate) struct Overlay<'s> {
+    store: &'s dyn ReadView,
     /// Which rows the digest is of.
     counts: fn(&[u8]) -> bool,
     /// One change for each slot, at the same place.
@@ -73,9 +73,9 @@ pub(crate) struct Overlay<'s, S> {
     orders_graph: bool,
 }
 
-impl<'s, S: ReadView> Overlay<'s, S> {
+impl<'s> Overlay<'s> {
     /// With room for so many rows.
-    pub(crate) fn new(store: &'s S, counts: fn(&[u8]) -> bool, rows: usize) -> Self {
+    pub(crate) fn new(store: &'s dyn ReadView, counts: fn(&[u8]) -> bool, rows: usize) -> Self {
         let (batch, slots) = (Batch::with_capacity(rows), Vec::with_capacity(rows));
         Self {
             store,
@@ -262,7 +262,7 @@ impl<'s, S: ReadView> Overlay<'s, S> {
 }
 
 /// Rows that the digest does not count: what the store held there does not matter.
-impl<S: ReadView> Rows for Overlay<'_, S> {
+impl Rows for Overlay<'_> {
     fn add(&mut self, key: &[u8], row: &[&[u8]]) {
         self.change(key, Some(row), Before::Absent);
     }

@@ -233,12 +233,12 @@ const MANY_LIVES: usize = 32;
 #[cfg(any(feature = "node", test))]
 #[doc(hidden)]
 pub fn which_live(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     wanted: &[(Cid, u64)],
 ) -> Result<Vec<bool>, StoreError> {
     let one_by_one =
-        || wanted.iter().map(|&(node, life)| lives(view, group, node, Generation(life))).collect();
+        || wanted.iter().map(|&(node, life)| lives(&view, group, node, Generation(life))).collect();
     if wanted.len() < MANY_LIVES {
         return one_by_one();
     }
@@ -279,7 +279,7 @@ pub struct HistoryPage<T> {
 /// About `bytes` of the versions after the first `skip`. The others are counted, not decoded.
 #[doc(hidden)]
 pub fn history_page(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     identity: Cid,
     skip: u64,
@@ -383,7 +383,7 @@ pub fn edges_by_label(
 /// Edges by one of their ends. What names a place between two pages is the key that release 0.1 has there: a reader may go
 /// from a node of that release to another one.
 fn edges(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     table: u8,
     of: Option<(Cid, Option<&str>)>,
@@ -429,7 +429,7 @@ pub fn living_of_kind(
 /// The same, and what the blocks say beside their properties, where they do.
 #[doc(hidden)]
 pub fn marked_of_kind(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     kind: Option<Kind>,
     page: &Page,
@@ -494,7 +494,7 @@ pub fn by_property(
 /// The same by the index, where only nodes with labels have the property. Pages end where those of a scan could.
 #[cfg(feature = "node")]
 pub(super) fn by_index(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     prefix: &[u8],
     (name, value): (&str, &Value),
@@ -509,7 +509,7 @@ pub(super) fn by_index(
         size_of_entity,
         |key, _| {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
-            Ok(entity(view, group, Cid::from_digest(*identity))?
+            Ok(entity(&view, group, Cid::from_digest(*identity))?
                 .filter(|node| node.properties.get(name) == Some(value)))
         },
     )?;
@@ -553,7 +553,7 @@ pub fn edges_with_label(
 /// Nodes lie by identity, edges by source. Only blocks that contain `trace` are decoded: most of a scan is spent on what
 /// nobody wants.
 fn living_where(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     page: &Page,
     kind: Option<Kind>,
@@ -563,7 +563,7 @@ fn living_where(
 ) -> Result<PageOf<Entity>, StoreError> {
     let is_by_identity = match &page.after {
         Some(after) => rows::table_of(after) == Some(released::FIRST),
-        None => level_of(view, group)? == FeatureLevel::FIRST,
+        None => level_of(&view, group)? == FeatureLevel::FIRST,
     };
     if is_by_identity {
         // Another replica, which may run release 0.1, has answered before or will go on.
@@ -612,7 +612,7 @@ fn living_where(
 
 /// Reads entities one by one.
 fn living_by_identity(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     page: &Page,
     kind: Option<Kind>,
@@ -636,7 +636,7 @@ fn living_by_identity(
         let is_visible = wanted(&entity)
             && match &entity.detail {
                 Detail::Node { .. } => true,
-                Detail::Edge(ends) => lives(view, group, ends.source, ends.source_generation)?,
+                Detail::Edge(ends) => lives(&view, group, ends.source, ends.source_generation)?,
             };
         if is_visible {
             room.note(size_of_entity(&entity));
@@ -647,14 +647,14 @@ fn living_by_identity(
 }
 
 /// The lives of sources, for whoever reads edges in their order.
-struct Sources<'v, V> {
+struct Sources<'v> {
     group: GroupId,
     /// Nodes whose first life is over, in the same order.
-    ended: Cursor<'v, V>,
+    ended: Cursor<'v>,
 }
 
-impl<'v, V: ReadView> Sources<'v, V> {
-    fn new(view: &'v V, group: GroupId) -> Self {
+impl<'v> Sources<'v> {
+    fn new(view: &'v dyn ReadView, group: GroupId) -> Self {
         Self { group, ended: Cursor::new(view, KeyRange::prefix(&rows::key(group, rows::ENDED, &[]))) }
     }
 
@@ -680,7 +680,7 @@ fn size_of_entity(entity: &Entity) -> usize {
 
 /// Scans a range page by page; `item` turns a row into an item or skips it.
 fn scan<T>(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     range: &KeyRange,
     after: Option<&[u8]>,
     room: &mut PageBudget<'_>,

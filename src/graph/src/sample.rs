@@ -17,7 +17,7 @@ use super::{
 const ROWS: usize = 512;
 
 /// How many entities of a partition have a label. Deleted edges count too, and nodes that lost it below feature level 9.
-pub fn estimate(view: &impl ReadView, group: GroupId, kind: Kind, label: &str) -> Result<u64, StoreError> {
+pub fn estimate(view: &dyn ReadView, group: GroupId, kind: Kind, label: &str) -> Result<u64, StoreError> {
     let prefix = match kind {
         _ if label.len() > LABEL_BYTES_MAX => return Ok(0),
         Kind::Node => index::labelled(group, label),

@@ -208,7 +208,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub(crate) fn load(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+    pub(crate) fn load(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         let row = view.get(&Counters::key(group))?;
         let counters = row.map(|row| Counters::decode(&row)).transpose()?.unwrap_or_default();
         Ok(Self {
@@ -250,9 +250,9 @@ impl Sessions {
     }
 
     /// Decides whether a request is to be executed.
-    pub(crate) fn admit<S: ReadView>(
+    pub(crate) fn admit(
         &mut self,
-        overlay: &mut Overlay<'_, S>,
+        overlay: &mut Overlay<'_>,
         request: &Request<'_>,
         index: Index,
     ) -> Result<Admission, StoreError> {
@@ -283,9 +283,9 @@ impl Sessions {
     }
 
     /// Remembers the outcome of a request that was just executed, as `encode` writes it.
-    pub(crate) fn remember<S: ReadView>(
+    pub(crate) fn remember(
         &mut self,
-        overlay: &mut Overlay<'_, S>,
+        overlay: &mut Overlay<'_>,
         request: &Request<'_>,
         index: Index,
         encode: impl FnOnce(&mut Vec<u8>),
@@ -305,7 +305,7 @@ impl Sessions {
     }
 
     /// Writes the rows of sessions that changed. Must be called before a batch ends.
-    pub(crate) fn save<S: ReadView>(&mut self, overlay: &mut Overlay<'_, S>) {
+    pub(crate) fn save(&mut self, overlay: &mut Overlay<'_>) {
         while let Some(client) = self.changed.pop() {
             let group = self.group;
             self.session(client).save(group, overlay);
@@ -320,11 +320,7 @@ impl Sessions {
     }
 
     /// Ends sessions that have been idle for long, a bounded number at a time.
-    pub(crate) fn sweep<S: ReadView>(
-        &mut self,
-        overlay: &mut Overlay<'_, S>,
-        index: Index,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn sweep(&mut self, overlay: &mut Overlay<'_>, index: Index) -> Result<(), StoreError> {
         if index.0 < self.counters.swept_at.saturating_add(SWEEP_SESSIONS) {
             return Ok(());
         }
@@ -353,10 +349,7 @@ impl Sessions {
     }
 
     /// The next sessions of the sweep.
-    fn behind_cursor<S: ReadView>(
-        &mut self,
-        overlay: &mut Overlay<'_, S>,
-    ) -> Result<Vec<(ClientKey, Glance)>, StoreError> {
+    fn behind_cursor(&mut self, overlay: &mut Overlay<'_>) -> Result<Vec<(ClientKey, Glance)>, StoreError> {
         let cursor = self.counters.cursor;
         if self.cache.len() as u64 == self.counters.sessions {
             // All are in memory: few clients are the usual case, and a scan is dear.
@@ -381,9 +374,9 @@ impl Sessions {
     }
 
     /// Forgets up to `budget` outcomes of a session; returns what is left of the budget.
-    fn expire<S: ReadView>(
+    fn expire(
         &mut self,
-        overlay: &mut Overlay<'_, S>,
+        overlay: &mut Overlay<'_>,
         client: ClientKey,
         mut budget: usize,
     ) -> Result<usize, StoreError> {
@@ -401,11 +394,7 @@ impl Sessions {
     }
 
     /// Forgets a stub: its client would be a new one.
-    fn forget<S: ReadView>(
-        &mut self,
-        overlay: &mut Overlay<'_, S>,
-        client: ClientKey,
-    ) -> Result<(), StoreError> {
+    fn forget(&mut self, overlay: &mut Overlay<'_>, client: ClientKey) -> Result<(), StoreError> {
         if !self.open(overlay, client)? {
             return Err(StoreError::Damaged("a session"));
         }
@@ -417,11 +406,7 @@ impl Sessions {
     }
 
     /// Brings a session into memory; false where there is none.
-    fn open<S: ReadView>(
-        &mut self,
-        overlay: &mut Overlay<'_, S>,
-        client: ClientKey,
-    ) -> Result<bool, StoreError> {
+    fn open(&mut self, overlay: &mut Overlay<'_>, client: ClientKey) -> Result<bool, StoreError> {
         if self.cache.contains_key(&client) {
             return Ok(true);
         }
@@ -448,9 +433,9 @@ impl Sessions {
         Ok(true)
     }
 
-    fn create<S: ReadView>(
+    fn create(
         &mut self,
-        overlay: &mut Overlay<'_, S>,
+        overlay: &mut Overlay<'_>,
         client: ClientKey,
         client_id: &str,
     ) -> Result<(), StoreError> {
@@ -464,7 +449,7 @@ impl Sessions {
         Ok(())
     }
 
-    fn store_counters<S: ReadView>(&self, overlay: &mut Overlay<'_, S>) -> Result<(), StoreError> {
+    fn store_counters(&self, overlay: &mut Overlay<'_>) -> Result<(), StoreError> {
         overlay.replace(&Counters::key(self.group), &self.counters.encode())
     }
 
@@ -483,10 +468,10 @@ impl Session {
         }
     }
 
-    fn insert<S: ReadView>(
+    fn insert(
         &mut self,
         group: GroupId,
-        overlay: &mut Overlay<'_, S>,
+        overlay: &mut Overlay<'_>,
         request: &Request<'_>,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
@@ -499,7 +484,7 @@ impl Session {
         self.window.insert(at, Remembered { id, sum });
     }
 
-    fn forget_below<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>, bound: RequestId) {
+    fn forget_below(&mut self, group: GroupId, overlay: &mut Overlay<'_>, bound: RequestId) {
         while self.window.front().is_some_and(|first| first.id < bound.0) {
             self.forget_smallest(group, overlay);
         }
@@ -513,14 +498,14 @@ impl Session {
         }
     }
 
-    fn forget_smallest<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>) {
+    fn forget_smallest(&mut self, group: GroupId, overlay: &mut Overlay<'_>) {
         if let Some(Remembered { id, sum }) = self.window.pop_front() {
             self.close_below(id.saturating_add(1));
             overlay.remove(&outcome_key(group, self.client, id), Before::Sum(sum));
         }
     }
 
-    fn save<S: ReadView>(&mut self, group: GroupId, overlay: &mut Overlay<'_, S>) {
+    fn save(&mut self, group: GroupId, overlay: &mut Overlay<'_>) {
         self.row.outcomes = u32::try_from(self.window.len()).expect("a window is bounded");
         let before = self.saved.map_or(Before::Absent, Before::Sum);
         let sum = self.row.encode(|row| overlay.put(&session_key(group, self.client), row, before));

@@ -142,7 +142,7 @@ pub const UNDECIDED: Generation = Generation(u64::MAX);
 /// # Errors
 /// Where the store fails or holds a damaged row.
 pub fn target_life(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     node: Cid,
     number: Timestamp,
@@ -152,7 +152,7 @@ pub fn target_life(
     {
         return Ok(UNDECIDED);
     }
-    let now = living_generation(view, group, node)?.unwrap_or(Generation::NONE);
+    let now = living_generation(&view, group, node)?.unwrap_or(Generation::NONE);
     if number == Timestamp::ZERO || now == Generation::FIRST {
         return Ok(now);
     }

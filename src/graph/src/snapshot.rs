@@ -388,7 +388,7 @@ fn import_released<S: GraphStore>(
         items.into_iter().for_each(|(key, value)| batch.insert(key, value));
         Ok(store.commit(batch)?)
     })?;
-    let trial = released::convert(store, waiting, group, |_| Ok(()));
+    let trial = released::convert(store, waiting, group, &mut |_| Ok(()));
     if digest != header.digest || trial.as_ref().map(|sums| sums.released) != Ok(Some(digest)) {
         store.end_group(waiting)?;
         return Err(match trial {
@@ -397,7 +397,7 @@ fn import_released<S: GraphStore>(
         });
     }
     begin(store, group)?;
-    let sums = released::convert(store, waiting, group, |batch| store.commit(batch))?;
+    let sums = released::convert(store, waiting, group, &mut |batch| store.commit(batch))?;
     store.end_group(waiting)?;
     let mut batch = Batch::new();
     batch.put(layout::key(group), layout::row(FeatureLevel::FIRST, sums).0);

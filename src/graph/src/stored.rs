@@ -92,7 +92,7 @@ pub(crate) struct Later {
 
 impl Later {
     /// The version that a row of [`rows::VERSION`] leads to.
-    pub(crate) fn at(view: &impl ReadView, group: GroupId, place: &[u8]) -> Result<Self, StoreError> {
+    pub(crate) fn at(view: &dyn ReadView, group: GroupId, place: &[u8]) -> Result<Self, StoreError> {
         let (index, key) = rows::parse_version_row(group, place)?;
         let row = view.get(&key)?.ok_or(StoreError::Damaged("the entity of a version"))?;
         let identity = Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?);
@@ -156,7 +156,7 @@ impl Stored {
 
     /// Either.
     pub(crate) fn any(
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         identity: Cid,
     ) -> Result<Option<Self>, StoreError> {
@@ -167,7 +167,7 @@ impl Stored {
     }
 
     /// The log index and the block of the first version. The entity must not be truncated.
-    pub(crate) fn first(&self, view: &impl ReadView) -> Result<(Index, Bytes), StoreError> {
+    pub(crate) fn first(&self, view: &dyn ReadView) -> Result<(Index, Bytes), StoreError> {
         if self.head.version.is_none() {
             return Ok((self.head.index, self.block.clone()));
         }

@@ -301,7 +301,7 @@ pub(super) fn parse_outcome(bytes: &[u8]) -> Option<Outcome> {
 ///
 /// # Errors
 /// If the store fails or the row is damaged.
-pub fn clock_of(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+pub fn clock_of(view: &dyn ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     let mut clock = Ok(Timestamp::ZERO);
     view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |_, row| {
         clock = parse_clock(row);
@@ -316,7 +316,7 @@ pub(super) fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
 }
 
 /// How many intents a partition has.
-pub(super) fn count_locked(view: &impl ReadView, group: GroupId) -> Result<u64, StoreError> {
+pub(super) fn count_locked(view: &dyn ReadView, group: GroupId) -> Result<u64, StoreError> {
     let mut locked = 0;
     view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[])), Order::Ascending, &mut |_, _| {
         locked += 1;
@@ -327,7 +327,7 @@ pub(super) fn count_locked(view: &impl ReadView, group: GroupId) -> Result<u64, 
 
 /// The record of a transaction whose primary is this partition.
 pub(super) fn record_of(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     attempt: Attempt,
 ) -> Result<Option<Record>, StoreError> {
@@ -342,13 +342,13 @@ pub type Left = (Vec<(Attempt, Record)>, BTreeSet<Holder>);
 ///
 /// # Errors
 /// If the store fails or a row is damaged.
-pub fn left_of(view: &impl ReadView, group: GroupId) -> Result<Left, StoreError> {
+pub fn left_of(view: &dyn ReadView, group: GroupId) -> Result<Left, StoreError> {
     left_from(view, group, None)
 }
 
 /// [`left_of`], with the [`FirstLocks`] if they are known.
 pub(super) fn left_from(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Left, StoreError> {
@@ -369,7 +369,7 @@ pub(super) type FirstLocks = Vec<Vec<u8>>;
 
 /// The transactions that have intents in a partition. Costs one seek for each, however many rows it has locked.
 pub(super) fn all_holders(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<BTreeSet<Holder>, StoreError> {
@@ -378,7 +378,7 @@ pub(super) fn all_holders(
 
 /// One intent of each of those transactions.
 pub(super) fn first_intents(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Vec<Intent>, StoreError> {
@@ -391,7 +391,7 @@ pub(super) fn first_intents(
 
 /// The first [`HELD`] row of each of those transactions.
 pub(super) fn first_locks(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     first: Option<&FirstLocks>,
 ) -> Result<Vec<Row>, StoreError> {
@@ -433,7 +433,7 @@ pub enum ReadScope<'a> {
 
 /// The transactions whose intents may hide a commit from a reader. `None`: no row is locked at all.
 pub(super) fn holders_of(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     concern: ReadScope<'_>,
     first: Option<&FirstLocks>,
@@ -450,7 +450,7 @@ pub(super) fn holders_of(
 }
 
 fn lock_holders(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     concern: ReadScope<'_>,
     first: Option<&FirstLocks>,
@@ -488,7 +488,7 @@ fn lock_holders(
 }
 
 /// The transaction that is creating an edge. The edge's row is not known yet, so all edge intents are searched.
-fn creator_of_edge(view: &impl ReadView, group: GroupId, edge: Cid) -> Result<Option<Holder>, StoreError> {
+fn creator_of_edge(view: &dyn ReadView, group: GroupId, edge: Cid) -> Result<Option<Holder>, StoreError> {
     let mut found = None;
     view.scan(&KeyRange::prefix(&rows::key(group, INTENT, &[&[OUT]])), Order::Ascending, &mut |key, row| {
         found = key.ends_with(edge.digest()).then(|| Intent::parse(row).map(|intent| intent.holder));
@@ -511,7 +511,7 @@ fn parse_attempt(key: &[u8]) -> Option<Attempt> {
 
 /// The first log index whose versions are invisible at this timestamp, unless they have a timestamp of their own.
 pub(super) fn first_unseen(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     number: Timestamp,
 ) -> Result<Index, StoreError> {
@@ -547,7 +547,7 @@ fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
     parsed.ok_or(StoreError::Damaged("a row of a transaction"))
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     /// The holder of the lock on a row.
     pub(super) fn holder_of(&mut self, row: &[u8]) -> Result<Option<Holder>, StoreError> {
         if *self.locked == 0 {
@@ -605,7 +605,7 @@ impl<S: ReadView> Applying<'_, S> {
     }
 }
 
-impl<S: ReadView> txn::Rows for Applying<'_, S> {
+impl txn::Rows for Applying<'_> {
     type Write = Write;
     type Read = Seen;
     type Error = StoreError;

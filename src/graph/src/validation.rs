@@ -44,7 +44,7 @@ pub struct ConflictQuery {
 
 /// Answers one page of a query.
 pub(super) fn validate(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
@@ -62,7 +62,7 @@ pub(super) fn validate(
 }
 
 fn scan_changes(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
     query: &ConflictQuery,
@@ -90,7 +90,7 @@ fn scan_changes(
 
 /// The transactions with an intent that conflicts, and that was locked before the validator's admission.
 fn conflicting_holders(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
     reads: &ReadKeys,
@@ -159,7 +159,7 @@ fn conflict(identity: Identity) -> ReadResponse {
     ReadResponse { found: vec![found], ..ReadResponse::default() }
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     /// Validates a one-phase commit against the state before its entry, in bounded work.
     pub(super) fn validate_one_phase(
         &mut self,

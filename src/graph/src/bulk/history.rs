@@ -25,7 +25,7 @@ impl HistoryDigest {
     /// If the store fails or a row is damaged.
     pub fn add_stored(
         &mut self,
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         group_of: impl Fn(Cid) -> GroupId,
     ) -> Result<(), StoreError> {

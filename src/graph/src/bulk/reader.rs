@@ -79,7 +79,7 @@ pub fn read_rows(
 ///
 /// # Errors
 /// If the store or `visit` fails.
-pub fn scan_items(view: &impl ReadView, group: GroupId, visit: ItemVisitor<'_>) -> Result<(), StoreError> {
+pub fn scan_items(view: &dyn ReadView, group: GroupId, visit: ItemVisitor<'_>) -> Result<(), StoreError> {
     let mut result = Ok(());
     content::scan(view, group, None, &mut |key, value| {
         result = visit(key, value);

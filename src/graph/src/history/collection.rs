@@ -26,7 +26,7 @@ const CHANGE_BYTES: usize = 4096;
 ///
 /// # Errors
 /// If the store fails or a row is damaged.
-pub fn is_collectable(view: &impl ReadView, group: GroupId, horizon: Timestamp) -> Result<bool, StoreError> {
+pub fn is_collectable(view: &dyn ReadView, group: GroupId, horizon: Timestamp) -> Result<bool, StoreError> {
     if level::activation_of(view, group)?.is_none_or(|activation| horizon <= activation.floor) {
         return Ok(false);
     }
@@ -58,7 +58,7 @@ fn sweep_range(group: GroupId, sweep: &Sweep) -> Option<KeyRange> {
     }
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     pub(super) fn collect(&mut self, horizon: Timestamp) -> Result<Outcome, StoreError> {
         // An unresolved intent may still add a change row below the horizon, which the cursor must not pass.
         let horizon = if mutant!(M376) { horizon } else { horizon.min(self.closed_timestamp()?) };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::{Outcome, Rows as _, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,7 @@ impl HistoryEntry {
     }
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     pub(crate) fn change_history(&mut self, entry: HistoryEntry) -> Result<Outcome, StoreError> {
         let (HistoryEntry::Collect(timestamp) | HistoryEntry::Erase { after: timestamp, .. }) = entry;
         if timestamp > self.clock {

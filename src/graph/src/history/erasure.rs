@@ -2,7 +2,7 @@
 //! generation 1 again, and regain old edges.
 
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Outcome;
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     transaction::RowKey,
 };
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     pub(super) fn erase(&mut self, places: &[RowKey], keeps_current: bool) -> Result<Outcome, StoreError> {
         for place in places.iter().filter(|_| !mutant!(M378)) {
             // The intent may hold erased values, and would bring them back.

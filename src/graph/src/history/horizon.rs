@@ -34,7 +34,7 @@ impl Horizon {
         rows::key(group, HORIZON, &[])
     }
 
-    pub(crate) fn of(view: &impl ReadView, group: GroupId) -> Result<Self, StoreError> {
+    pub(crate) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         view.get(&Self::key(group))?.map_or_else(|| Ok(Self::default()), |row| Self::parse(&row))
     }
 
@@ -79,7 +79,7 @@ pub(crate) fn check_snapshot(oldest: Timestamp, snapshot: Timestamp) -> Result<(
 ///
 /// # Errors
 /// If the store fails.
-pub fn has_horizon(view: &impl ReadView, group: GroupId) -> Result<bool, StoreError> {
+pub fn has_horizon(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
     Ok(view.get(&Horizon::key(group))?.is_some())
 }
 
@@ -87,6 +87,6 @@ pub fn has_horizon(view: &impl ReadView, group: GroupId) -> Result<bool, StoreEr
 ///
 /// # Errors
 /// If the store fails or the row is damaged.
-pub fn oldest_snapshot(view: &impl ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+pub fn oldest_snapshot(view: &dyn ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
     Ok(Horizon::of(view, group)?.oldest)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_storage::graph_store::{KeyRange, StoreError};
 
 use super::shared_values;
 use crate::{
@@ -27,7 +27,7 @@ struct Version {
     index_keys: BTreeSet<Vec<u8>>,
 }
 
-impl<S: ReadView> Applying<'_, S> {
+impl Applying<'_> {
     /// The log indexes of an entity's superseded versions below an index, in ascending order.
     pub(super) fn superseded(&mut self, entity: &Stored, below: Index) -> Result<Vec<Index>, StoreError> {
         let (start, end) = (rows::history_prefix(&entity.key), rows::history_key(&entity.key, below));

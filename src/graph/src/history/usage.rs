@@ -41,7 +41,7 @@ impl UsageScan {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn step(&mut self, view: &impl ReadView) -> Result<Option<Usage>, StoreError> {
+    pub fn step(&mut self, view: &dyn ReadView) -> Result<Option<Usage>, StoreError> {
         let (usage, mut last) = (&mut self.usage, None);
         let end = usage.bytes + STEP_BYTES;
         while let Some(range) = self.ranges.pop() {

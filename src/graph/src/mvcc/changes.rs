@@ -1,6 +1,6 @@
 //! Reads the entities that have changed between two timestamps, from the [change rows](crate::changes).
 
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::{Holder, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,7 @@ impl ChangeQuery {
     pub const EXPIRED: &[u8] = &[];
 }
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     pub(super) fn changes(&mut self, ChangeQuery { since, entities }: ChangeQuery) -> Result<(), StoreError> {
         let (view, request) = (self.view, self.look);
         let is_complete = level::has_changes_since(view, self.group, since)? || mutant!(M338);

@@ -22,7 +22,7 @@ const EXAMINED_MAX: usize = 65_536;
 pub(super) const ROWS_AT_ONCE: usize = 512;
 
 pub(crate) fn read_with(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     look: &ReadRequest<&ReadOp>,
     hints: &Hints,
@@ -68,10 +68,10 @@ pub(crate) fn read_with(
     Ok(looking.answer)
 }
 
-pub(super) struct Executor<'v, V> {
-    pub(super) view: &'v V,
+pub(super) struct Executor<'v> {
+    pub(super) view: &'v dyn ReadView,
     pub(super) group: GroupId,
-    pub(super) moment: MvccReader<'v, V>,
+    pub(super) moment: MvccReader<'v>,
     pub(super) look: &'v ReadRequest<&'v ReadOp>,
     pub(super) hints: &'v Hints,
     pub(super) quota: Quota<'v>,
@@ -90,7 +90,7 @@ type Flow = std::ops::ControlFlow<()>;
 /// Takes one row of a scan.
 type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreError>;
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     fn find(&mut self) -> Result<(), StoreError> {
         let (look, hints) = (self.look, self.hints);
         if let Some(names) = &hints.names {

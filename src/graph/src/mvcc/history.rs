@@ -1,6 +1,6 @@
 //! Reads versions with their timestamps and predecessors: for the change feed, for an entity's history, and for erasure.
 
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_storage::graph_store::{KeyRange, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +68,7 @@ impl HistoryQuery {
     }
 }
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     pub(super) fn history(&mut self, query: HistoryQuery) -> Result<(), StoreError> {
         match query {
             HistoryQuery::Changes { since, of_edges } => self.versions_since(since, of_edges),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_storage::graph_store::{KeyRange, StoreError};
 use kotoba_txn::Holder;
 
 use super::{IdQuery, Identity, ReadOp, ends_life, executor::Executor, passes};
@@ -17,7 +17,7 @@ use crate::{
 /// Intents that are examined after the first that is met. The reader finds further holders when it reads again.
 const INTENTS_AFTER_FIRST_MAX: usize = 1024;
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     /// The keys of the intents that may affect the read, and the prefixes of further ones.
     fn intent_places(&self, asked: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let of_named =

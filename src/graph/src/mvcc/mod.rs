@@ -211,7 +211,7 @@ impl ReadResponse {
 ///
 /// # Errors
 /// If the store fails or holds a damaged row, or the snapshot is below the horizon.
-pub fn look(view: &impl ReadView, group: GroupId, look: &ReadRequest) -> Result<ReadResponse, StoreError> {
+pub fn look(view: &dyn ReadView, group: GroupId, look: &ReadRequest) -> Result<ReadResponse, StoreError> {
     read_with(view, group, &look.borrowed(), &Hints::default(), Quota::UNLIMITED)
 }
 

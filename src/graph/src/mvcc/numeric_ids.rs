@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_storage::graph_store::StoreError;
 use serde::{Deserialize, Serialize};
 
 use super::{Found, Identity, executor::Executor};
@@ -60,7 +60,7 @@ impl Found {
     }
 }
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     pub(super) fn numeric_ids(&mut self, query: &IdQuery) -> Result<(), StoreError> {
         match query {
             IdQuery::OfNodes(entities) | IdQuery::OfEdges(entities) => {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_storage::graph_store::{KeyRange, Order, StoreError};
 
 use super::{
     Identity,
@@ -33,7 +33,7 @@ pub(super) struct Page {
     pub(super) is_last: bool,
 }
 
-impl<V: ReadView> Executor<'_, V> {
+impl Executor<'_> {
     /// `rarest` is the prefix itself, or that of a value with less than a page of rows which all results have too.
     pub(super) fn source_of(&self, of: u32, prefix: &[u8], rarest: &[u8]) -> Result<Source, StoreError> {
         if let Some(Some(node)) = self.hints.only.get(of as usize) {

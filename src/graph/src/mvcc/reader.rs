@@ -20,9 +20,9 @@ use crate::{
 const PROBE_ROWS: usize = 8;
 
 /// A partition's snapshot at a timestamp.
-#[derive(Debug)]
-pub struct MvccReader<'v, V> {
-    view: &'v V,
+#[expect(missing_debug_implementations, reason = "a view has none")]
+pub struct MvccReader<'v> {
+    view: &'v dyn ReadView,
     group: GroupId,
     number: Timestamp,
     /// Versions without a timestamp of their own are visible below this log index.
@@ -31,12 +31,12 @@ pub struct MvccReader<'v, V> {
     passed_at: OnceCell<Option<Index>>,
 }
 
-impl<'v, V: ReadView> MvccReader<'v, V> {
+impl<'v> MvccReader<'v> {
     /// The snapshot below a timestamp. The partition clock must have reached it, or nothing may be written below it any more.
     ///
     /// # Errors
     /// If the store fails or holds a damaged row.
-    pub fn new(view: &'v V, group: GroupId, number: Timestamp) -> Result<Self, StoreError> {
+    pub fn new(view: &'v dyn ReadView, group: GroupId, number: Timestamp) -> Result<Self, StoreError> {
         Ok(Self {
             view,
             group,
@@ -47,7 +47,7 @@ impl<'v, V: ReadView> MvccReader<'v, V> {
     }
 
     /// The snapshot below a timestamp that the partition clock has not reached.
-    pub(crate) fn latest(view: &'v V, group: GroupId, number: Timestamp) -> Self {
+    pub(crate) fn latest(view: &'v dyn ReadView, group: GroupId, number: Timestamp) -> Self {
         Self { view, group, number, unseen: Index(u64::MAX), passed_at: OnceCell::new() }
     }
 

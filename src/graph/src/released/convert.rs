@@ -28,10 +28,10 @@ const BATCH_CHANGES: usize = 2048;
 /// # Errors
 /// Where the store fails, or old rows are missing or contradict each other.
 pub(crate) fn convert(
-    old: &impl ReadView,
+    old: &dyn ReadView,
     from: GroupId,
     to: GroupId,
-    mut write: impl FnMut(Batch) -> Result<(), StoreError>,
+    write: &mut dyn FnMut(Batch) -> Result<(), StoreError>,
 ) -> Result<Sums, StoreError> {
     let (mut builder, mut batch, mut bytes) = (Builder::new(to, true), Batch::new(), 0);
     let mut written = |batch: &mut Batch, bytes: &mut usize, more: usize| {
@@ -87,7 +87,7 @@ pub(crate) fn convert(
 
 /// The versions behind the first one, newest first.
 fn versions(
-    old: &impl ReadView,
+    old: &dyn ReadView,
     group: GroupId,
     identity: Cid,
     newest: Cid,

@@ -15,7 +15,7 @@ use crate::{
 
 /// Shows all rows behind a key, in order.
 pub(crate) fn scan(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     after: Option<&[u8]>,
     visit: Visitor<'_>,
@@ -52,16 +52,16 @@ fn behind(group: GroupId, table: u8, after: Option<&[u8]>) -> KeyRange {
 }
 
 /// Nodes and edges together, in the order of their identities.
-pub(crate) struct Entities<'v, V> {
-    view: &'v V,
+pub(crate) struct Entities<'v> {
+    view: &'v dyn ReadView,
     group: GroupId,
-    nodes: Cursor<'v, V>,
-    edges: Cursor<'v, V>,
+    nodes: Cursor<'v>,
+    edges: Cursor<'v>,
 }
 
-impl<'v, V: ReadView> Entities<'v, V> {
+impl<'v> Entities<'v> {
     /// Those behind an identity's digest.
-    pub(crate) fn new(view: &'v V, group: GroupId, after: Option<&[u8]>) -> Self {
+    pub(crate) fn new(view: &'v dyn ReadView, group: GroupId, after: Option<&[u8]>) -> Self {
         let cursor = |table| Cursor::new(view, behind(group, table, after));
         Self { view, group, nodes: cursor(rows::NODE), edges: cursor(rows::EDGE) }
     }
@@ -87,7 +87,7 @@ impl<'v, V: ReadView> Entities<'v, V> {
 }
 
 fn entities(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     table: u8,
     after: Option<&[u8]>,
@@ -110,7 +110,7 @@ fn entities(
 }
 
 fn versions(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     after: Option<&[u8]>,
     visit: Visitor<'_>,
@@ -129,7 +129,7 @@ fn versions(
 
 /// Edges that are not deleted, by one of their ends.
 fn ends(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     group: GroupId,
     table: u8,
     after: Option<&[u8]>,

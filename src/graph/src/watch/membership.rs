@@ -216,7 +216,7 @@ impl MembershipFilters {
 
 impl PendingScan {
     /// Continues the scan, in a view that is no older than the membership filter.
-    pub(super) fn read(&self, view: &impl ReadView) -> Result<ScannedRows, StoreError> {
+    pub(super) fn read(&self, view: &dyn ReadView) -> Result<ScannedRows, StoreError> {
         let (mut rows, mut range) = (Vec::new(), self.range.clone());
         // Retired rows come last, so a row that moves meanwhile is met there.
         let unread = loop {

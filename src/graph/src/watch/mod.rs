@@ -345,11 +345,11 @@ impl<S: GraphStore> CachingStore<S> {
 
 impl Post {
     /// Begins to watch, if that is possible now. The view was taken under the post's lock.
-    fn begin(&mut self, view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
+    fn begin(&mut self, view: &dyn ReadView, group: GroupId) -> Result<(), StoreError> {
         if self.watch.is_some() || self.under_way > 0 {
             return Ok(());
         }
-        let index = applied(view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
+        let index = applied(&view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
         let mut locked = BTreeSet::new();
         view.scan(&KeyRange::prefix(&rows::key(group, HELD, &[])), Order::Ascending, &mut |key, _| {
             locked.insert(key.to_vec());
@@ -553,7 +553,7 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
 
 /// Visits the first rows of a range. Returns the rest of the range, if any.
 fn read_some(
-    view: &impl ReadView,
+    view: &dyn ReadView,
     range: &KeyRange,
     mut rows: usize,
     mut show: impl FnMut(&[u8], &[u8]),

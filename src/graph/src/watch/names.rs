@@ -78,7 +78,7 @@ impl NameCatalogue {
     /// Continues the scan, in a view that is no older than the catalogue and has at most this clock. Returns whether rows were left.
     pub(super) fn read_on(
         &mut self,
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         clock: Timestamp,
     ) -> Result<bool, StoreError> {
@@ -99,7 +99,7 @@ impl NameCatalogue {
 
     fn count(
         &mut self,
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         key: &[u8],
         row: &[u8],
@@ -108,7 +108,7 @@ impl NameCatalogue {
         if let Some(ends) = head.target {
             // The edges of a deleted generation stay in the store, and bear no names.
             let (source, ..) = rows::parse_edge_key(key)?;
-            if !crate::read::lives(view, group, source, ends.source_generation)? {
+            if !crate::read::lives(&view, group, source, ends.source_generation)? {
                 return Ok(());
             }
         }
@@ -140,7 +140,7 @@ impl NameCatalogue {
     /// The names at a timestamp that the catalogue covers. `None`: one of them has no known bearer.
     pub(super) fn names(
         &self,
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         number: Timestamp,
         of_edges: bool,

@@ -76,7 +76,7 @@ fn row((key, value): &OwnedRow) -> Row<'_> {
 impl TableCopy {
     /// `None`: the table exceeds the limit.
     pub(super) fn read(
-        view: &impl ReadView,
+        view: &dyn ReadView,
         group: GroupId,
         table: CachedTable,
         bytes_max: usize,

@@ -154,6 +154,20 @@ pub trait ReadView {
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError>;
 }
 
+/// Lets code that is compiled once for all stores call the public functions, which are generic.
+#[doc(hidden)]
+impl ReadView for &dyn ReadView {
+    #[inline]
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        (**self).get(key)
+    }
+
+    #[inline]
+    fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
+        (**self).scan(range, order, visit)
+    }
+}
+
 /// An ordered map of bytes with atomic batches and consistent views. Clones share the same map.
 pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     /// The map as it was at one moment.
