@@ -107,6 +107,18 @@ const QUICKLY_BUILT: [&str; 6] = [
 const INCREMENTAL: [&str; 4] =
     ["kotoba-db-cluster-node", "kotoba-db-cluster-session", "kotoba-db-cluster-server", "kotoba-sim"];
 
+/// Cargo's options for [`INCREMENTAL`]. Without incremental compilation, several codegen units would only repeat inlined code.
+fn incremental_options() -> Vec<String> {
+    if env::var_os("CARGO_INCREMENTAL").is_some_and(|value| value == "0") {
+        return vec!["--config=profile.release.package.kotoba-sim.codegen-units=1".to_owned()];
+    }
+    let options = |name| {
+        ["incremental=true", "codegen-units=16"]
+            .map(|setting| format!("--config=profile.release.package.{name}.{setting}"))
+    };
+    INCREMENTAL.map(options).concat()
+}
+
 /// The CPU priority of a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Priority {
@@ -179,14 +191,10 @@ fn build(
         cargo = Command::new("nice");
         cargo.arg(path).env("CARGO_TERM_PROGRESS_WHEN", "never");
     }
-    let incremental = |name| {
-        ["incremental=true", "codegen-units=16"]
-            .map(|setting| format!("--config=profile.release.package.{name}.{setting}"))
-    };
     cargo
         .args(["build", "--profile", profile, "--package", "kotoba-sim", "--bin", PROGRAM])
         .args(QUICKLY_BUILT)
-        .args(INCREMENTAL.map(incremental).concat())
+        .args(incremental_options())
         .arg("--target-dir")
         .arg(&target)
         .current_dir(&workspace)
