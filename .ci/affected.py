@@ -1,7 +1,7 @@
 """Runs the tests of the packages that have a changed file, and of their dependents. Reads the files' paths from standard input.
 
-All test programs are built with the README's command and then run directly: `cargo test --package` would select other
-features, and build the dependencies again.
+The argument is a file with Cargo's JSON messages from the build of all test programs. They are run directly: `cargo test --package`
+would select other features, and build the dependencies again.
 """
 
 import json
@@ -122,12 +122,11 @@ def run(program: Path, directory: Path, *arguments: str) -> None:
     subprocess.run([program, *arguments], cwd=directory, env=environment, check=True)
 
 
-def main(changed: list[str]) -> None:
+def main(changed: list[str], build: str) -> None:
     metadata = json.loads(cargo("metadata", "--no-deps", "--format-version=1"))
     packages = {Path(package["manifest_path"]).parent: package["name"] for package in metadata["packages"]}
     change = classify(changed, packages)
     print("edited:", ", ".join(sorted(change.edited)) or "no package", flush=True)
-    build = cargo("test", "--workspace", "--all-features", "--locked", "--no-run", "--message-format=json-render-diagnostics")
     messages: list[dict[str, Any]] = [json.loads(line) for line in build.splitlines()]
     programs = [message for message in messages if message.get("executable") and message["profile"]["test"]]
     if not programs:
@@ -144,6 +143,6 @@ def main(changed: list[str]) -> None:
 
 if __name__ == "__main__":
     try:
-        main([line for line in sys.stdin.read().splitlines() if line])
+        main([line for line in sys.stdin.read().splitlines() if line], Path(sys.argv[1]).read_text())
     except subprocess.CalledProcessError as error:
         sys.exit(f"failed: {' '.join(map(str, error.cmd))}")
