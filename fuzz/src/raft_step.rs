@@ -3,8 +3,8 @@
 //! The input chooses what the replica hears, in which order its writes reach the disk and are reported,
 //! and when it crashes. The embedder is the one of the product's own tests: it keeps the contract, but
 //! reports late, out of order, twice, and what was never asked for; the remotes keep nothing. After every
-//! step: the replica's own invariants hold (they are assertions), a clone that was given the same input
-//! did the same and is equal to it, and `promises` holds.
+//! step the replica's own invariants hold (they are assertions), and so does `promises`. Now and then a clone is given the same
+//! input, and must do and become the same.
 
 mod message;
 mod promises;
@@ -56,6 +56,8 @@ pub const SITUATIONS: &[&str] = &[
 
 const OWN: ReplicaId = ReplicaId(1);
 const STEPS_MAX: usize = 600;
+/// One action in so many is repeated on a clone, which costs far more than the action.
+const CLONE_EVERY: usize = 32;
 /// Bounds that are met all the time.
 const TINY: Limits = Limits {
     append_bytes: 8,
@@ -73,6 +75,8 @@ const TINY: Limits = Limits {
 pub fn run(bytes: &[u8]) -> Situations {
     let mut choices = Choices::new(bytes);
     let mut victim = Victim::new(&mut choices);
+    // Inputs of different lengths repeat different actions.
+    victim.actions = bytes.len();
     for _ in 0..STEPS_MAX {
         if choices.are_over() {
             break;
@@ -117,6 +121,7 @@ struct Victim {
     /// Snapshots that were built here.
     built: Vec<Position>,
     names: u64,
+    actions: usize,
     situations: Situations,
 }
 
@@ -142,6 +147,7 @@ impl Victim {
             arrived: Vec::new(),
             built: Vec::new(),
             names: 0,
+            actions: 0,
             situations: Situations::default(),
         };
         victim.start();
@@ -187,17 +193,19 @@ impl Victim {
         }
     }
 
-    /// Hands an action to the replica and to a clone, and checks what came of it.
+    /// Hands an action to the replica, and checks what came of it.
     fn act(&mut self, action: Action) {
         let now = self.now();
-        let mut twin = self.shell.clone();
+        self.actions += 1;
+        let twin = self.actions.is_multiple_of(CLONE_EVERY).then(|| (self.shell.clone(), action.clone()));
         let request = request_of(&action);
-        let outputs = action.clone().perform(&mut self.shell, now);
-        let again = action.perform(&mut twin, now);
-        assert_eq!(outputs, again, "a clone does the same");
-        let (replica, twin) = (self.shell.replica(), twin.replica());
-        assert_eq!(replica, twin, "a clone becomes the same");
-        assert_eq!(fingerprint(replica), fingerprint(twin), "equal replicas have equal hashes");
+        let outputs = action.perform(&mut self.shell, now);
+        if let Some((mut twin, action)) = twin {
+            assert_eq!(outputs, action.perform(&mut twin, now), "a clone does the same");
+            let (replica, twin) = (self.shell.replica(), twin.replica());
+            assert_eq!(replica, twin, "a clone becomes the same");
+            assert_eq!(fingerprint(replica), fingerprint(twin), "equal replicas have equal hashes");
+        }
         if let Some(payload) = request {
             self.check_answered(payload, &outputs);
         }

@@ -43,8 +43,8 @@ pub const SITUATIONS: &[&str] = &[
 pub fn run(bytes: &[u8]) -> Situations {
     let mut situations = Situations::default();
     let mut choices = Choices::new(bytes);
-    let history = history::live(&mut choices, &mut situations);
-    let mut broken = history.disk.clone();
+    let mut history = history::live(&mut choices, &mut situations);
+    let mut broken = std::mem::take(&mut history.disk);
     let extent = damage::break_disk(&mut choices, &mut broken);
     match WalWriter::open(broken, history.options) {
         Ok((writer, recovery)) => {

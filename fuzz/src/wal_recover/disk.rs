@@ -14,6 +14,11 @@ impl SharedDisk {
         self.0.borrow().clone()
     }
 
+    /// The disk itself, which leaves an empty one.
+    pub(super) fn take(&self) -> MemDisk {
+        self.0.take()
+    }
+
     /// Puts another disk in its place.
     pub(super) fn replace(&self, disk: MemDisk) {
         *self.0.borrow_mut() = disk;

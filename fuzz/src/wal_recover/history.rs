@@ -135,7 +135,7 @@ impl Log<'_, '_> {
     /// The power fails; what was not flushed survives or not, sector by sector.
     fn crash(&mut self) {
         self.writer = None;
-        let (disk, choices) = (self.disk.copy(), &mut *self.choices);
+        let (disk, choices) = (self.disk.take(), &mut *self.choices);
         self.disk.replace(disk.crash(|n| choices.place(n)));
         self.situations.reach("a crash");
         self.open();
@@ -314,7 +314,7 @@ impl Log<'_, '_> {
         };
         let dies_alone = self.choices.once_in(4);
         let choices = &mut *self.choices;
-        let disk = self.disk.copy();
+        let disk = self.disk.take();
         let disk = if dies_alone { disk.process_died() } else { disk.crash(|n| choices.place(n)) };
         let marked = closed || dies_alone;
         let Self { options, previous, acknowledged, attempted, promises, written, .. } = self;
