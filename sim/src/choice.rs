@@ -361,6 +361,36 @@ impl Source for Seeded {
     }
 }
 
+/// Random choices that depend only on the seed and on where they are made. Each point has its own stream, so a new draw leaves
+/// the choices of all other points as they were.
+#[cfg(any(test, madsim))]
+#[derive(Clone, Debug)]
+pub(crate) struct Keyed {
+    seed: u64,
+    asked: Asked,
+}
+
+#[cfg(any(test, madsim))]
+impl Keyed {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { seed, asked: Asked::default() }
+    }
+}
+
+#[cfg(any(test, madsim))]
+impl Source for Keyed {
+    fn number(&mut self, point: Point, below: u64) -> u64 {
+        let words = [point.topic as u32, point.of, point.turn, self.asked.next(point)];
+        let bits =
+            xxhash_rust::xxh3::xxh3_64_with_seed(words.map(u32::to_le_bytes).as_flattened(), self.seed);
+        ((u128::from(bits) * u128::from(below)) >> 64) as u64
+    }
+
+    fn boxed(&self) -> Box<dyn Source> {
+        Box::new(self.clone())
+    }
+}
+
 /// Choices from a fuzzer's bytes; calm ones when they are used up.
 ///
 /// What is asked for often and decides little (how a message fares, how long a disk takes, which
@@ -588,6 +618,15 @@ mod tests {
     }
 
     const GOLDEN: [u64; 4] = [140_003, 157_796, 182_055, 167_989];
+
+    #[test]
+    fn a_new_draw_leaves_other_keyed_choices_alone() {
+        let mut chooser = Chooser::new(Keyed::new(7));
+        chooser.below(Topic::Disk, 0, 10);
+        chooser.below(Topic::Delay, 3, 10);
+        assert_eq!(ask(&mut chooser), ask(&mut Chooser::new(Keyed::new(7))));
+        assert_ne!(ask(&mut Chooser::new(Keyed::new(7))), ask(&mut Chooser::new(Keyed::new(8))));
+    }
 
     #[test]
     fn a_recorded_run_repeats_the_one_it_was_recorded_from() {

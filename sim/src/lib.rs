@@ -17,6 +17,8 @@ pub mod faults;
 #[cfg(not(madsim))]
 pub mod fuzzed;
 pub mod history;
+#[cfg(not(madsim))]
+mod hosts;
 pub mod machine;
 pub mod madsim;
 pub mod profile;
@@ -25,6 +27,7 @@ pub mod runner;
 #[cfg(any(test, madsim))]
 mod serial;
 pub mod shrink;
+mod sites;
 pub mod situations;
 mod stream_hash;
 pub mod trace;

@@ -65,6 +65,14 @@ pub struct Outcome {
     pub situations: Situations,
 }
 
+/// A finished run of a simulation that has no [`World`].
+pub(crate) struct Reading {
+    pub(crate) outcome: Outcome,
+    pub(crate) trace: Trace,
+    /// A line of JSON for each operation, if the trace is read.
+    pub(crate) history: Vec<u8>,
+}
+
 impl Outcome {
     fn of<M: StateMachine>(world: &World<M>, panic: Option<Violation>) -> Self {
         Self {

@@ -5,6 +5,10 @@
 use std::process::ExitCode;
 
 #[cfg(madsim)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+#[cfg(madsim)]
 fn main() -> ExitCode {
     kotoba_sim::madsim::inside::main()
 }

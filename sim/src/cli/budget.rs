@@ -1,10 +1,6 @@
 //! Wall-clock time limits. They decide how many seeds run, never what happens in one.
 
-use std::{
-    sync::mpsc::{self, RecvTimeoutError},
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// A time limit that runs from its creation.
 #[derive(Clone, Copy, Debug)]
@@ -26,17 +22,6 @@ impl Budget {
     pub(super) fn is_spent(self) -> bool {
         self.elapsed() >= self.limit
     }
-
-    /// The result of `work`, or `None` if the budget ends first. Abandoned work runs on until the process exits.
-    pub(super) fn wait_for<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-        let (sender, result) = mpsc::channel();
-        thread::Builder::new().spawn(move || drop(sender.send(work()))).expect("a thread starts");
-        match result.recv_timeout(self.limit.saturating_sub(self.elapsed())) {
-            Ok(result) => Some(result),
-            Err(RecvTimeoutError::Timeout) => None,
-            Err(RecvTimeoutError::Disconnected) => panic!("the worker thread panicked"),
-        }
-    }
 }
 
 /// Parses `90s`, `5m`, `1.5h`, or a number of seconds.
@@ -55,13 +40,6 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn work_that_outlasts_the_budget_is_abandoned() {
-        let (_sender, never) = mpsc::channel::<()>();
-        assert_eq!(Budget::start(Duration::from_millis(1)).wait_for(move || never.recv()), None);
-        assert_eq!(Budget::start(Duration::MAX).wait_for(|| 7), Some(7));
-    }
 
     #[test]
     fn only_positive_durations_are_parsed() {

@@ -11,7 +11,6 @@ use std::{
 use self::case::Case;
 use super::{
     CommandError, Seeds,
-    budget::Budget,
     engines::Engine,
     failure::{self, Failure},
     mutants, output, program,
@@ -97,35 +96,16 @@ fn regression(Case { run, .. }: &Case, outcome: &Outcome) -> Option<Failure> {
     Some(Failure { reason, replay: run.command("replay") })
 }
 
-pub(super) struct Report {
-    pub(super) cases: u64,
-    /// Cases that ran within the budget.
-    pub(super) runs: u64,
-    pub(super) failures: Vec<Failure>,
-}
-
-/// Runs the cases of `directory`, without their mutants, until the budget is spent.
-pub(super) fn replay(directory: &Path, budget: Budget) -> Result<Report, CommandError> {
+/// Runs the cases of `directory`, without their mutants. Returns how many there are, and those that fail.
+pub(super) fn replay(directory: &Path) -> Result<(u64, Vec<Failure>), CommandError> {
     let cases = read(directory)?;
     let progress = prepare(&cases)?;
-    let mut report = Report { cases: cases.len() as u64, runs: 0, failures: Vec::new() };
-    for case in cases.iter().take_while(|_| !budget.is_spent()) {
-        let outcome = match case.run.subject.engine(&[])? {
-            Engine::World => {
-                // One case can take as long as hundreds of seeds, so the budget may end in the middle of it.
-                let path = case.path.clone();
-                let Some(outcome) = budget.wait_for(move || Case::read(&path)?.run.execute(None)) else {
-                    break;
-                };
-                outcome?
-            }
-            Engine::Madsim => case.run.execute(None)?,
-        };
-        report.failures.extend(regression(case, &outcome));
-        report.runs += 1;
+    let mut failures = Vec::new();
+    for case in &cases {
+        failures.extend(regression(case, &case.run.execute(None)?));
         progress.bar.inc(1);
     }
-    Ok(report)
+    Ok((cases.len() as u64, failures))
 }
 
 /// Builds what the cases need before the progress bar starts, which cargo's output would garble.

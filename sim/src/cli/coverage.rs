@@ -2,6 +2,7 @@
 
 use super::{engines::Engine, machines::MachineName, program, subject::Subject};
 use crate::{
+    hosts,
     madsim::outcome::{EXPECTED, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
     profile::{Scale, Setup},
     situations::{Probe, Situation},
@@ -12,6 +13,9 @@ use crate::{
 const SHORT_FACTOR: u64 = 10;
 /// Short runs end before these happen.
 const NOT_IN_SHORT_RUNS: [Situation; 2] = [Situation::ReadInherited, Situation::TornSegment];
+
+/// Runs of the whole program with transactions have fewer faults of storage, and seldom other clients.
+const TRANSACTIONS_FACTOR: u64 = 12;
 
 /// The tables of madsim and of the transaction protocol name batches that usually meet a situation. A batch this many times
 /// larger does not miss it by chance.
@@ -38,17 +42,33 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         Engine::World if subject.has_transactions() => {
             transactions::EXPECTED.map(|(situation, seeds)| (situation.name(), seeds * MARGIN)).to_vec()
         }
+        Engine::World if subject.machine == Some(MachineName::Hosts) => {
+            hosts::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
+        }
         Engine::World => {
             let situations =
                 Situation::ALL.iter().filter_map(|&situation| world_threshold(subject, situation));
             situations.chain(Probe::EXPECTED.into_iter().filter(|_| !subject.short)).collect()
         }
         Engine::Madsim => {
-            let mut table = EXPECTED.to_vec();
+            let factor = if subject.has_transactions() { TRANSACTIONS_FACTOR } else { 1 };
+            // Three in four upgrades begin without constraints and single writes, or without transactions.
+            let upgrade_factor = if subject.upgrade { 4 } else { 1 };
+            let mut table = EXPECTED.map(|(name, seeds)| (name, seeds * factor)).to_vec();
             if !subject.has_transactions() && !subject.upgrade {
-                table.extend(EXPECTED_OF_DRILLS.map(|name| (name, 10)));
+                table.extend(EXPECTED_OF_DRILLS.map(|name| (name, 50)));
             }
-            table.extend(EXPECTED_OF_TRANSACTIONS.iter().filter(|_| subject.has_transactions()));
+            // Search indexes and the change feed need a recent feature level from the start.
+            let is_drawn = |(name, _): &&(&str, u64)| {
+                !subject.upgrade || !["feeds-compared", "searches-replayed"].contains(name)
+            };
+            table.extend(
+                EXPECTED_OF_TRANSACTIONS
+                    .iter()
+                    .filter(|_| subject.has_transactions())
+                    .filter(is_drawn)
+                    .map(|&(name, seeds)| (name, seeds * upgrade_factor)),
+            );
             table.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
             table.into_iter().map(|(name, seeds)| (name, seeds * MARGIN)).collect()
         }

@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     choice::{Recorded, Recorder, Schedule, Source},
+    history::nanos,
+    hosts,
     machine::{Embedded, EmbeddedRegisters, ExactlyOnce, Graph, Registers, StateMachine, Upgrades},
     profile::Setup,
     report::{self, Heading},
     runner::{self, Outcome, Small},
-    shrink::{Effort, in_words},
+    shrink::{Attempt, Effort, Waits, in_words},
     trace::{Line, Trace},
     transactions,
 };
@@ -34,6 +36,8 @@ pub(super) enum MachineName {
     Embedded,
     /// Transactions over several partitions: the protocol without replication, or Cypher with --engine madsim.
     Transactions,
+    /// `Member` and `Host` through their public API, with their own scheduler.
+    Hosts,
 }
 
 impl MachineName {
@@ -45,6 +49,7 @@ impl MachineName {
             Self::Upgrades => "upgrades",
             Self::Embedded => "embedded",
             Self::Transactions => "transactions",
+            Self::Hosts => "hosts",
         }
     }
 
@@ -55,7 +60,8 @@ impl MachineName {
             Self::Graph => machine::<Graph>(),
             Self::Upgrades => machine::<ExactlyOnce<Upgrades>>(),
             Self::Embedded => machine::<ExactlyOnce<Embedded<EmbeddedRegisters>>>(),
-            Self::Transactions => &Transactions,
+            Self::Transactions => &Standalone(transactions::run),
+            Self::Hosts => &Standalone(hosts::run),
         }
     }
 }
@@ -88,21 +94,26 @@ pub(super) fn machine<M: StateMachine + 'static>() -> &'static dyn Simulated {
     &const { Of::<M>(PhantomData) }
 }
 
-/// What is about several partitions at once.
-struct Transactions;
+/// A simulation with an event loop of its own.
+struct Standalone(fn(Box<dyn Source>, Trace) -> runner::Reading);
 
-impl Simulated for Transactions {
+impl Simulated for Standalone {
     fn run(&self, source: Box<dyn Source>, _: Setup) -> Outcome {
-        transactions::run(source, Trace::hashing()).outcome
+        (self.0)(source, Trace::hashing()).outcome
     }
 
     fn read(&self, source: Box<dyn Source>, _: Setup) -> Reading {
-        let transactions::Reading { outcome, trace, history } = transactions::run(source, Trace::reading());
+        let runner::Reading { outcome, trace, history } = (self.0)(source, Trace::reading());
         Reading { outcome, lines: trace.lines().to_vec(), history }
     }
 
     fn shrink(&self, source: Box<dyn Source>, setup: Setup, effort: Effort) -> Option<(Small, Vec<String>)> {
-        let run = |source, _| transactions::attempt(source);
+        let run = |source, _| {
+            let (recorder, notes) = Recorder::new(source);
+            let Outcome { violation, events, simulated, .. } = self.run(Box::new(recorder), setup);
+            let check = violation.map(|violation| violation.check);
+            Attempt { check, choices: notes.timed(), waits: Waits::default(), events, at: nanos(simulated) }
+        };
         let again = |schedule: &Schedule| self.run(Box::new(Recorded::new(schedule)), setup);
         let small = runner::shrink_by(source, effort, &run, again)?;
         let lines = self.read(Box::new(Recorded::new(&small.schedule)), setup).lines;

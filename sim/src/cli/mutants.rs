@@ -27,6 +27,9 @@ pub(super) struct Arguments {
     /// Only these bugs: ids, or ranges such as M180..M199, which include both ends.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// The layer of the mechanical mutants in --only, which need the build of sim/instrument/measure.py.
+    #[arg(long, hide = true, conflicts_with = "recorded")]
+    layer: Option<String>,
     /// Only the workloads of this engine [default: world first, then madsim].
     #[arg(long, value_enum)]
     engine: Option<Engine>,
@@ -106,7 +109,7 @@ pub(super) fn with<T>(id: Option<&str>, work: impl FnOnce() -> T) -> Result<T, C
     activate(id)?;
     let result = work();
     #[cfg(kotoba_mutants)]
-    kotoba_db_cluster::mutants::activate(None);
+    kotoba_base::mutants::activate_by_id("");
     Ok(result)
 }
 
@@ -119,8 +122,7 @@ fn by_id(id: &str) -> Result<Mutant, CommandError> {
 #[cfg(kotoba_mutants)]
 pub(super) fn activate(id: Option<&str>) -> Result<(), CommandError> {
     let Some(id) = id else { return Ok(()) };
-    kotoba_db_cluster::mutants::activate(Some(by_id(id)?));
-    Ok(())
+    if kotoba_base::mutants::activate_by_id(id) { Ok(()) } else { by_id(id).map(drop) }
 }
 
 /// Puts one bug into everything that runs from now on: not in this build.

@@ -26,6 +26,7 @@ use crate::{
     choice::{Seeded, Source},
     madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
+    sites::Sides,
 };
 
 /// Failures after which a run of the world, or a part of the suite, stops.
@@ -59,11 +60,13 @@ pub(super) struct Report {
     failures: Vec<FailedSeed>,
     /// What so many seeds should have met: a failure too.
     never_met: Vec<String>,
-    simulated_seconds: f64,
+    pub(super) simulated_seconds: f64,
     cpu_seconds: f64,
     events: u64,
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
+    #[serde(flatten)]
+    sides: Sides,
 }
 
 #[derive(Debug, Serialize)]
@@ -150,6 +153,10 @@ pub(super) fn outcome_in_world(subject: &Subject, source: Box<dyn Source>) -> Ou
 }
 
 impl Report {
+    pub(super) fn fault_count(&self) -> u64 {
+        self.faults.values().sum()
+    }
+
     /// Missing coverage, then each failed seed.
     pub(super) fn failures(&self, arguments: &Arguments) -> Vec<Failure> {
         let uncovered = (!self.never_met.is_empty()).then(|| {
@@ -234,7 +241,7 @@ impl<'a> Tally<'a> {
             });
         }
         let (all, missing) = (self.expected.len(), self.missing(u64::MAX).len());
-        let (simulated, faults) = (self.report.simulated_seconds, self.report.faults.values().sum::<u64>());
+        let (simulated, faults) = (self.report.simulated_seconds, self.report.fault_count());
         let (failed, met) = (self.report.failures.len(), all - missing);
         self.progress.bar.set_message(format!(
             "({failed} failed, {simulated:.0} s simulated, {faults} faults, {met} of {all} situations met)"
@@ -253,6 +260,7 @@ impl<'a> Tally<'a> {
 
     fn concluded(mut self) -> Report {
         self.report.never_met = self.missing(self.report.seeds).into_iter().map(str::to_owned).collect();
+        self.report.sides = Sides::reached();
         self.report.failures.sort_by_key(|failure| failure.seed);
         self.report
     }

@@ -20,7 +20,7 @@ use crate::{madsim::launch, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Wall-clock time to simulate for, such as 90s, 5m or 1h. Build time does not count, and seeds in progress finish.
+    /// Wall-clock time to simulate for, such as 90s, 5m or 1h. Every part gets a share and runs at least once. Build time does not count.
     #[arg(long, default_value = "2m", value_parser = budget::parse)]
     budget: Duration,
     /// The seed that each part counts up from.
@@ -61,20 +61,19 @@ fn run_parts(arguments: &Arguments) -> Summary {
             Row::skipped(part, "excluded by --engine")
         } else if part.engine() == Engine::Madsim && !is_madsim_built {
             Row::skipped(part, "the madsim build failed")
-        } else if left.is_zero() {
-            Row::skipped(part, "out of time: raise --budget")
         } else {
             output::message(&format!("{heading} ({:.0} s of the budget left)", left.as_secs_f64()));
-            // Shares are of the time that is left, so later parts make up for an overrun.
-            let weights: u32 = parts[index..].iter().filter(is_selected).filter_map(Part::weight).sum();
-            let budget = Budget::start(part.weight().map_or(left, |weight| left / weights * weight));
+            let weights: u32 = parts[index..].iter().filter(is_selected).map(Part::weight).sum();
+            let share = left / weights * part.weight();
+            let budget = Budget::start(share);
             let result = part.run(arguments, budget);
             let row = Row::new(part, &result, budget.elapsed());
             summary.failures.extend(result.failures);
             if part.is_build() {
                 is_madsim_built = row.status == Status::Passed;
             } else {
-                left = left.saturating_sub(budget.elapsed());
+                // Later parts get what this one leaves, and do not pay for its overrun.
+                left -= budget.elapsed().min(share);
                 summary.seconds += row.seconds;
             }
             row

@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// Runs that making one small may take: about two minutes.
+/// Runs that making one small may take: about a minute.
 const RUNS: u64 = 80;
 
 /// The engine for what was asked, built.

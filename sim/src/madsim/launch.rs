@@ -26,6 +26,7 @@ use crate::{
     check::{Check, Violation},
     choice::Schedule,
     profile::{Scale, Setup},
+    sites::Sides,
 };
 
 /// The program that runs one seed.
@@ -38,7 +39,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const ENGINE_VARIABLE: &str = "KOTOBA_SIM_ENGINE";
 /// The variable that replaces [`CPU_SECONDS_MAX`].
 const CPU_LIMIT_VARIABLE: &str = "KOTOBA_SIM_CPU_LIMIT";
-/// The CPU limit of one seed, which usually takes a few seconds. It ends a loop that never yields, and which the engine's own
+/// The CPU limit of one seed, which usually takes less than a second. It ends a loop that never yields, and which the engine's own
 /// work limit therefore cannot see.
 const CPU_SECONDS_MAX: u64 = 300;
 /// How many times higher the limit is for a debug build.
@@ -92,16 +93,12 @@ pub(crate) fn workspace() -> PathBuf {
     Path::new(&manifest).parent().map_or_else(PathBuf::new, Path::to_owned)
 }
 
-/// Runs take a second, and the build takes minutes: with all optimisations it would take a third more, and runs a sixth
-/// less.
-const QUICKLY_BUILT: [&str; 6] = [
-    "--config",
-    "profile.release.opt-level=1",
-    "--config",
-    "profile.release.debug=false",
-    "--config",
-    "profile.release.lto=\"off\"",
-];
+/// Cargo's options for the profile. Level 2 takes two fifths longer to build than level 1, and seeds take a third less time.
+/// A CI host runs too few to gain from that.
+fn profile_options() -> [String; 3] {
+    let level = if env::var_os("CI").is_some() { "opt-level=1" } else { "opt-level=2" };
+    [level, "debug=false", "lto=\"off\""].map(|setting| format!("--config=profile.release.{setting}"))
+}
 
 /// The crates that change most often and finish last. They are compiled incrementally, and on all cores.
 const INCREMENTAL: [&str; 4] =
@@ -193,7 +190,7 @@ fn build(
     }
     cargo
         .args(["build", "--profile", profile, "--package", "kotoba-sim", "--bin", PROGRAM])
-        .args(QUICKLY_BUILT)
+        .args(profile_options())
         .args(incremental_options())
         .arg("--target-dir")
         .arg(&target)
@@ -395,6 +392,7 @@ impl Engine {
         let lines: Vec<_> = String::from_utf8_lossy(&output.stderr).lines().map(str::to_owned).collect();
         let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
         if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
+            last.into_iter().flat_map(serde_json::from_slice).for_each(|sides: Sides| sides.merge());
             return Ok(Told { outcome, lines });
         }
         let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");

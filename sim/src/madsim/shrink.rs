@@ -1,6 +1,6 @@
 //! Making a failing run of the whole program small.
 //!
-//! A run takes about a second, so what is cut is coarse: whole faults with all that belongs to them, all
+//! A run takes up to a second, so what is cut is coarse: whole faults with all that belongs to them, all
 //! that one client asks, all choices of a kind that are made on the way. First half of them, then
 //! quarters, down to single ones, until nothing more can go or the runs are used up. What is left is
 //! a seed and its choices; the rest of the run's luck is the seed's, and shifts with every cut, so

@@ -1,7 +1,8 @@
 //! Draws statements and single writes.
 //!
 //! An anomaly needs one transaction to change exactly what another has read. So clients share a *focus* for a few operations,
-//! which fixes most of their choices: the same label, value, node and access path.
+//! which fixes most of their choices: the same label, value, node and access path. Each run also leaves out some alternatives of
+//! some choices altogether (swarm testing), which makes the others more frequent.
 
 use std::collections::BTreeMap;
 
@@ -21,17 +22,11 @@ const TYPES: [Name; 2] = ["R", "RS"];
 const NAMES: [Name; 2] = ["x", "y"];
 const VALUES: [Value; 5] =
     [Value::Integer(0), Value::Integer(1), Value::Integer(2), Value::Text(1), Value::List(1)];
-/// The label of scripted races, which no drawn statement names.
-pub(crate) const RACE_LABEL: Name = "D";
-/// One for each label, and the last for races.
-pub(crate) const CONSTRAINTS: [Constraint; 4] = [
-    Constraint::Unique("A", &["x"]),
-    Constraint::Unique("B", &NAMES),
-    Constraint::NotNull("C", "x"),
-    Constraint::Unique(RACE_LABEL, &["x"]),
-];
-/// The number of nodes, and of relationships, that the graph hovers around.
-const SIZE: u64 = 9;
+/// One for each label.
+pub(crate) const CONSTRAINTS: [Constraint; 3] =
+    [Constraint::Unique("A", &["x"]), Constraint::Unique("B", &NAMES), Constraint::NotNull("C", "x")];
+/// The number of nodes, and of relationships, that a run's graph hovers around.
+const SIZES: [u64; 4] = [9, 3, 3, 5];
 /// Odd, so that first ids have both parities.
 const IDS_PER_OPERATION: Id = 101;
 
@@ -52,10 +47,22 @@ pub(crate) enum Theme {
     Elements,
 }
 
+impl Theme {
+    const WEIGHTED: [Self; 8] = {
+        use Theme::{Constraints, Elements, Nodes, Relationships};
+        [Nodes, Nodes, Relationships, Relationships, Relationships, Elements, Constraints, Constraints]
+    };
+    const WITH_CONSTRAINTS: [Self; 4] =
+        [Self::Constraints, Self::Constraints, Self::Constraints, Self::Nodes];
+}
+
 /// Draws the parts of one operation.
 pub(crate) struct Generator<R> {
     /// Returns a number below its argument.
     random: R,
+    /// Decides which alternatives this run has. Zero: all.
+    swarm: u64,
+    themes: &'static [Theme],
     focus: u64,
     next_id: Id,
     pub(crate) known: Known,
@@ -63,7 +70,39 @@ pub(crate) struct Generator<R> {
 
 impl<R: FnMut(u64) -> u64> Generator<R> {
     pub(crate) fn new(random: R, focus: u64, operation: Id, known: Known) -> Self {
-        Self { random, focus, next_id: operation * IDS_PER_OPERATION, known }
+        Self {
+            random,
+            swarm: 0,
+            themes: &Theme::WEIGHTED,
+            focus,
+            next_id: operation * IDS_PER_OPERATION,
+            known,
+        }
+    }
+
+    /// The same with the alternatives of one run.
+    pub(crate) fn in_swarm(self, swarm: u64, has_constraints: bool) -> Self {
+        let themes: &[_] = if has_constraints { &Theme::WITH_CONSTRAINTS } else { &Theme::WEIGHTED[..6] };
+        Self { swarm, themes, ..self }
+    }
+
+    /// Whether this run has an alternative. It has all alternatives of a third of the topics, and half of the others'.
+    fn allows(&self, topic: &str, alternative: u64) -> bool {
+        let key = xxh3_64_with_seed(topic.as_bytes(), self.swarm);
+        self.swarm == 0
+            || key.is_multiple_of(3)
+            || xxh3_64_with_seed(&alternative.to_le_bytes(), key) & 1 == 0
+    }
+
+    /// The place of one of this run's alternatives, by their weights.
+    pub(crate) fn alternative(&mut self, topic: &str, weights: &[u64]) -> usize {
+        let mut allowed: Vec<_> = (0..weights.len()).filter(|at| self.allows(topic, *at as u64)).collect();
+        if allowed.is_empty() {
+            allowed.extend(0..weights.len());
+        }
+        let mut drawn = self.below(allowed.iter().map(|at| weights[*at]).sum());
+        let is_drawn = |at: &usize| drawn.checked_sub(weights[*at]).map(|rest| drawn = rest).is_none();
+        allowed.into_iter().find(is_drawn).expect("it is below the sum of the weights")
     }
 
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
@@ -88,9 +127,9 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     pub(crate) fn theme(&self) -> Theme {
-        use Theme::{Constraints, Elements, Nodes, Relationships};
-        [Nodes, Nodes, Relationships, Relationships, Relationships, Constraints, Constraints, Elements]
-            [self.focus as usize % 8]
+        let in_turn = self.themes.iter().copied().cycle().skip(self.focus as usize % self.themes.len());
+        let is_allowed = |theme: &Theme| *theme == Theme::Constraints || self.allows("theme", *theme as u64);
+        in_turn.take(self.themes.len()).find(is_allowed).unwrap_or(Theme::Nodes)
     }
 
     fn label(&mut self) -> Name {
@@ -99,7 +138,8 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
 
     /// The index of a label, and of its constraint.
     pub(crate) fn constraint(&mut self) -> usize {
-        self.focused("label", &[0, 0, 1, 2])
+        let lists: [&[usize]; 4] = [&[0, 0, 1, 2], &[0], &[0, 1], &[1, 2]];
+        self.focused("label", lists[(self.swarm >> 8) as usize % lists.len()])
     }
 
     fn name(&mut self) -> Name {
@@ -180,14 +220,14 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             return self.elements();
         }
         let (label, name) = (self.label(), self.name());
-        Selector::Like(match self.below(12) {
-            0..3 => self.with_value(Entity::labelled(label)),
-            3 => self.with_values(Entity::labelled(label)),
-            4 => self.with_value(Entity::default()),
-            5 | 6 => Entity::labelled(label),
-            7 => Entity { labels: [label, self.any(&LABELS)].into(), ..Entity::default() },
-            8 => Entity::default(),
-            9 => return Selector::Parity(label, self.any(&[0, 1])),
+        Selector::Like(match self.alternative("selector", &[3, 1, 1, 2, 1, 1, 1, 2]) {
+            0 => self.with_value(Entity::labelled(label)),
+            1 => self.with_values(Entity::labelled(label)),
+            2 => self.with_value(Entity::default()),
+            3 => Entity::labelled(label),
+            4 => Entity { labels: [label, self.any(&LABELS)].into(), ..Entity::default() },
+            5 => Entity::default(),
+            6 => return Selector::Parity(label, self.any(&[0, 1])),
             _ => {
                 return Selector::AnyOf(
                     label,
@@ -231,17 +271,106 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     pub(crate) fn read(&mut self) -> Statement {
-        let pattern = match (self.is_about_relationships(), self.below(8)) {
+        let pattern = match (self.is_about_relationships(), self.alternative("traversal", &[4, 1, 2, 1])) {
             (false, _) => Pattern::Nodes(self.selector()),
-            (true, 0..5) => self.relationships(),
-            (true, 5) => Pattern::Neighbours(self.selector(), self.hop(), Entity::default()),
-            (true, 6) => Pattern::Neighbours(self.selector(), self.hop(), Entity::labelled(self.label())),
+            (true, 0) => self.relationships(),
+            (true, 1) => Pattern::Neighbours(self.selector(), self.hop(), Entity::default()),
+            (true, 2) => Pattern::Neighbours(self.selector(), self.hop(), Entity::labelled(self.label())),
             (true, _) => Pattern::Paths(self.selector(), self.hop()),
         };
-        let projection = match self.below(10) {
-            0..7 => Projection::Whole,
-            7 => Projection::Property(self.name()),
-            8 => Projection::Count,
+        self.read_of(pattern)
+    }
+
+    /// A read of some nodes' relationships.
+    pub(crate) fn read_around(&mut self, nodes: Selector) -> Statement {
+        let direction = self.any(&[Direction::Out, Direction::Both]);
+        self.read_of(Pattern::Relationships(nodes, Hop { direction, types: Vec::new() }))
+    }
+
+    /// Mostly a read of what a write has changed.
+    pub(crate) fn read_after(&mut self, write: Option<&Write>) -> Statement {
+        match write.filter(|_| !self.one_in(3)) {
+            Some(write) => {
+                let pattern = self.affected_by(write);
+                self.read_of(pattern)
+            }
+            None => self.read(),
+        }
+    }
+
+    /// Now and then a second change of what a write has changed.
+    pub(crate) fn write_after(&mut self, write: Option<&Write>) -> Write {
+        match write.filter(|_| self.one_in(3)).map(|write| self.affected_by(write)) {
+            Some(pattern @ (Pattern::Nodes(_) | Pattern::Neighbours(..) | Pattern::Paths(..))) => {
+                Write::Update { pattern, limit: 2, change: self.change() }
+            }
+            Some(pattern) => Write::Update { pattern, limit: 2, change: self.set() },
+            None => self.write(),
+        }
+    }
+
+    /// A pattern that matches a write's entities as they were before it, or as they are after it.
+    fn affected_by(&mut self, write: &Write) -> Pattern {
+        let mut like = match write {
+            Write::Update { pattern: Pattern::Nodes(Selector::Like(like)), .. }
+            | Write::Delete { pattern: Pattern::Nodes(Selector::Like(like)), .. }
+            | Write::Merge { pattern: like, .. } => like.clone(),
+            Write::Update { pattern: Pattern::Nodes(_), .. }
+            | Write::Delete { pattern: Pattern::Nodes(_), .. } => {
+                let label = self.label();
+                self.with_values(Entity::labelled(label))
+            }
+            Write::Update { pattern, .. } | Write::Delete { pattern, .. } => return pattern.clone(),
+            Write::Create { nodes, relationships, .. } if !relationships.is_empty() && self.one_in(2) => {
+                let end = Entity::default().with(ID, Value::Integer(nodes[self.below(2) as usize].id()));
+                return self.traversal(Selector::Like(end));
+            }
+            Write::Create { nodes, .. } => nodes[0].clone(),
+            Write::Link { from, to, .. } => {
+                let end = self.any(&[from, to]).clone();
+                return self.traversal(end);
+            }
+        };
+        let mut name = self.name();
+        if let Write::Update { change, .. }
+        | Write::Create { change: Some(change), .. }
+        | Write::Merge { change: Some(change), .. } = write
+        {
+            if let Change::Set(changed, _) = change {
+                name = changed;
+            }
+            if self.one_in(2) {
+                change.apply(&mut like, 0);
+            }
+        }
+        let label = like.labels.first().copied().unwrap_or_else(|| self.label());
+        let value = like.properties.get(name).copied();
+        match (self.below(8), value, write) {
+            (0..2, _, Write::Update { pattern, .. } | Write::Delete { pattern, .. }) => pattern.clone(),
+            (0..4, Some(value), _) => {
+                Pattern::Nodes(Selector::Like(Entity::labelled(label).with(name, value)))
+            }
+            (4 | 5, Some(value), _) => {
+                Pattern::Nodes(Selector::AnyOf(label, name, vec![value, self.any(&VALUES)]))
+            }
+            (7, ..) => Pattern::Nodes(Selector::Like(Entity::default())),
+            _ => Pattern::Nodes(Selector::Like(Entity::labelled(label))),
+        }
+    }
+
+    fn traversal(&mut self, from: Selector) -> Pattern {
+        match self.below(4) {
+            0 | 1 => Pattern::Relationships(from, self.hop()),
+            2 => Pattern::Neighbours(from, self.hop(), Entity::default()),
+            _ => Pattern::Paths(from, self.hop()),
+        }
+    }
+
+    fn read_of(&mut self, pattern: Pattern) -> Statement {
+        let projection = match self.alternative("projection", &[5, 2, 2, 1]) {
+            0 => Projection::Whole,
+            1 => Projection::Property(self.name()),
+            2 => Projection::Count,
             _ => Projection::CountUpTo(self.any(&[1, 2])),
         };
         Statement::Read(pattern, projection)
@@ -299,17 +428,18 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(8) {
-            0..4 => self.set(),
-            4 => Change::Increment,
-            5 => Change::RemoveLabel(self.label()),
+        match self.alternative("change", &[4, 1, 1, 2]) {
+            0 => self.set(),
+            1 => Change::Increment,
+            2 => Change::RemoveLabel(self.label()),
             _ => Change::AddLabel(self.label()),
         }
     }
 
     /// Whether to create rather than delete, given how many there are.
     fn grows(&mut self, count: usize) -> bool {
-        SIZE / 2 + self.below(SIZE + 1) > count as u64
+        let size = SIZES[self.swarm as usize % SIZES.len()];
+        size / 2 + self.below(size + 1) > count as u64
     }
 
     pub(crate) fn create(&mut self, nodes: usize) -> Write {
@@ -318,6 +448,25 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             relationships: (0..self.below(nodes as u64)).map(|_| self.new_relationship()).collect(),
             change: self.one_in(3).then(|| self.change()),
         }
+    }
+
+    /// A node that a constraint covers, with one value in all its properties.
+    pub(crate) fn constrained_node(&mut self, constraint: usize, value: Value) -> Entity {
+        Entity { labels: [LABELS[constraint]].into(), ..self.plain_node().with("x", value).with("y", value) }
+    }
+
+    /// A write that deletes all that a constraint covers, and one that breaks it in several partitions.
+    pub(crate) fn violation(&mut self, constraint: usize) -> [Write; 2] {
+        let (label, value) = (Entity::labelled(LABELS[constraint]), Value::Integer(0));
+        let like = match CONSTRAINTS[constraint] {
+            Constraint::Unique(..) => label.clone().with("x", value).with("y", value),
+            Constraint::NotNull(..) => label.clone(),
+        };
+        let nodes = (0..3).map(|_| like.clone().with(ID, Value::Integer(self.id()))).collect();
+        [
+            Write::Delete { pattern: Pattern::Nodes(Selector::Like(label)), limit: 100, detaches: true },
+            Write::Create { nodes, relationships: Vec::new(), change: None },
+        ]
     }
 
     /// A write that reads nothing and meets no lock.
@@ -339,6 +488,25 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
                 change: Change::Increment,
             },
             None => self.blind_write(1),
+        }
+    }
+
+    /// A change of the focus's node or of its relationships, which is cheap and invalidates what others read.
+    pub(crate) fn point_write(&mut self) -> Write {
+        if self.theme() == Theme::Relationships
+            && self.grows(self.known.relationships.len())
+            && let (Some(from), Some(to)) = (self.node(), self.node())
+        {
+            let [from, to] = [from, to].map(|end| Selector::Elements(vec![end]));
+            return Write::Link { from, to, relationship: self.new_relationship(), merges: false };
+        }
+        match self.node().filter(|_| self.known.nodes.len() > 1) {
+            Some(node) => Write::Update {
+                pattern: Pattern::Nodes(Selector::Elements(vec![node])),
+                limit: 1,
+                change: self.change(),
+            },
+            None => self.create(1),
         }
     }
 

@@ -53,9 +53,8 @@ use kotoba_db_cluster::bounds;
 
 use self::{executor::Sim, profile::Profile, world::World};
 use crate::{
-    choice::{Chooser, Recorder, Source},
-    runner::{Outcome, caught},
-    shrink::{Attempt, Waits},
+    choice::{Chooser, Source},
+    runner::{Outcome, Reading, caught},
     situations::Situation,
     trace::Trace,
 };
@@ -82,14 +81,6 @@ pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::EdgeRefused, 1_000),
 ];
 
-/// A finished run.
-pub(crate) struct Reading {
-    pub(crate) outcome: Outcome,
-    pub(crate) trace: Trace,
-    /// A line of JSON for each operation, if the trace is read.
-    pub(crate) history: Vec<u8>,
-}
-
 /// Runs the choices of a source.
 pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
     let mut choices = Chooser::new(source);
@@ -112,19 +103,6 @@ pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
     };
     let history = if world.trace.is_read() { export::json_lines(&world.history) } else { Vec::new() };
     Reading { outcome, trace: world.trace, history }
-}
-
-/// Runs the choices of a source and records them for the shrinker.
-pub(crate) fn attempt(source: impl Source + 'static) -> Attempt {
-    let (recorder, notes) = Recorder::new(source);
-    let Outcome { violation, events, simulated, .. } = run(recorder, Trace::hashing()).outcome;
-    Attempt {
-        check: violation.map(|violation| violation.check),
-        choices: notes.timed(),
-        waits: Waits::default(),
-        events,
-        at: simulated.as_nanos() as u64,
-    }
 }
 
 #[cfg(test)]

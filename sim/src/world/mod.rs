@@ -27,7 +27,7 @@
 //! | `picture` | what a picture of the run shows |
 
 mod adapter;
-mod agenda;
+pub(crate) mod agenda;
 mod aimed;
 mod apply;
 mod audit;

@@ -30,7 +30,7 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
     let workspace = Workspace::new("failing");
     for (behaviour, arguments, reason) in [
         ("", "run --short --seeds 0..2 --require locks-removed", "2 seeds never met: locks-removed"),
-        ("", "run --engine madsim --seeds 0..200 --jobs 50", "200 seeds never met: answers-lost"),
+        ("", "run --engine madsim --seeds 0..200 --jobs 50", "200 seeds never met: connections-broken"),
         ("", "verify 0 --machine transactions --other echo", "differs in the other build"),
         ("violation", "run --engine madsim --seeds 0..2", "a write was lost"),
         ("violation", "replay 3 --engine madsim", "a write was lost"),
@@ -54,12 +54,13 @@ fn a_failing_command_ends_with_its_reason_and_a_command_that_reproduces_it() {
 }
 
 #[test]
-fn a_spent_budget_names_every_part_that_it_skips() {
+fn every_part_runs_within_any_budget() {
     let text = Workspace::new("spent").run("", "$SIM suite --budget 0.000001s", 0);
-    for part in ["registers", "graph", "upgrades", "transactions", "graph determinism", "madsim corpus"] {
-        assert!(text.contains(&format!("] {part}: skipped, out of time")), "{text}");
+    for part in ["registers", "graph", "upgrades", "transactions", "madsim transactions", "madsim operations"]
+    {
+        assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite incomplete: "), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 24 of 24 parts"), "{text}");
 }
 
 #[test]

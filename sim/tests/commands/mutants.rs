@@ -12,7 +12,7 @@ fn a_hunt_shares_its_budget_among_workloads() {
     let runs = workspace.read("runs");
     let counts =
         ["--mutant", "--transactions", "--one-node", "--upgrade"].map(|option| runs.matches(option).count());
-    assert_eq!(counts, [30, 20, 1, 1], "each mock run reports one CPU second:\n{runs}");
+    assert_eq!(counts, [30, 22, 7, 1], "each mock run reports one CPU second:\n{runs}");
 }
 
 #[test]

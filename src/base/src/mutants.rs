@@ -41,6 +41,14 @@ pub fn activate(mutant: Option<Mutant>) {
     ACTIVE.store(mutant.map_or(0, |mutant| mutant as u16 + 1), Ordering::Relaxed);
 }
 
+/// Like [`activate`], for the id of a planted or a [mechanical](sites) mutant. Returns whether there is such a one.
+#[doc(hidden)]
+pub fn activate_by_id(id: &str) -> bool {
+    let planted = Mutant::by_id(id);
+    activate(planted);
+    sites::activate(id) || planted.is_some()
+}
+
 /// The bug that is active.
 pub fn active() -> Option<Mutant> {
     let before = active_code().checked_sub(1)?;
@@ -146,6 +154,8 @@ macro_rules! mutants {
     };
 }
 
+#[doc(hidden)]
+pub mod sites;
 // After the macro, which it uses.
 mod table;
 

@@ -2,20 +2,20 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use kotoba_db_cluster::mutants::Mutant;
 use serde::Serialize;
 
 use super::workloads::{Share, Workload};
 use crate::cli::{CommandError, engines::Engine, failure::Failure, named::Run};
 
 /// CPU seconds that each workload is assumed to spend next, so that those with small shares start late.
-const QUANTUM_SECONDS: f64 = 3.0;
+const QUANTUM_SECONDS: f64 = 0.5;
 /// Failing control runs after which hunting is pointless.
 const CONTROL_FAILURES_MAX: usize = 20;
 
 /// Where one mutant is looked for.
 pub(super) struct Target {
-    pub(super) mutant: Mutant,
+    pub(super) id: String,
+    pub(super) title: &'static str,
     /// The run that found it before, which is tried first.
     pub(super) recorded: Option<(Workload, u64)>,
     /// Never empty.
@@ -71,7 +71,7 @@ impl Hunter {
     ) -> Result<Hunt, CommandError> {
         let mut hunt = Hunt { first_seed: seeds.start, ..Hunt::default() };
         if let Some(run) = target.recorded {
-            self.try_seed(target.mutant, run, &mut hunt)?;
+            self.try_seed(&target.id, run, &mut hunt)?;
         }
         let total: f64 = target.shares.iter().map(|&(_, share)| f64::from(share)).sum();
         let mut limit = 0.0;
@@ -93,7 +93,7 @@ impl Hunter {
                 };
                 let run = (lane.workload, lane.seeds.next().expect("the lane has seeds left"));
                 if target.recorded != Some(run) && self.controls.get(&run) != Some(&false) {
-                    lane.cpu_seconds += self.try_seed(target.mutant, run, &mut hunt)?;
+                    lane.cpu_seconds += self.try_seed(&target.id, run, &mut hunt)?;
                 }
             }
         }
@@ -103,11 +103,11 @@ impl Hunter {
     /// Adds one run to `hunt`, and returns its CPU seconds without those of the control run.
     fn try_seed(
         &mut self,
-        mutant: Mutant,
+        mutant: &str,
         (workload, seed): (Workload, u64),
         hunt: &mut Hunt,
     ) -> Result<f64, CommandError> {
-        let outcome = Run::of_seed(seed, workload.subject()).execute(Some(mutant.id()))?;
+        let outcome = Run::of_seed(seed, workload.subject()).execute(Some(mutant))?;
         hunt.seeds += 1;
         hunt.simulated_seconds += outcome.simulated_seconds;
         hunt.cpu_seconds += outcome.cpu_seconds;

@@ -34,7 +34,7 @@ const READABLE: usize = 60;
 /// One bug, and what became of it.
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
-    pub(super) id: &'static str,
+    pub(super) id: String,
     pub(super) title: &'static str,
     pub(super) machine: MachineName,
     /// In every range.
@@ -85,7 +85,7 @@ pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), CommandError> {
     let bar = &progress.bar;
     let (mut hunter, mut rows) = (Hunter::default(), Vec::new());
     for target in targets {
-        bar.set_message(target.mutant.id());
+        bar.set_message(target.id.clone());
         let row = hunt(&mut hunter, &target, arguments)?;
         bar.suspend(|| match arguments.output {
             Format::Json => output::json(&row),
@@ -94,7 +94,10 @@ pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), CommandError> {
         if let Some(path) = arguments.recorded.as_ref().filter(|_| arguments.renew)
             && let Some((workload, seed)) = row.worst.workload.zip(row.worst.seed)
         {
-            records.insert(target.mutant, Record::Found { seed, workload, check: row.worst.check.clone() });
+            records.insert(
+                super::by_id(&target.id)?,
+                Record::Found { seed, workload, check: row.worst.check.clone() },
+            );
             records::write(path, &records)?;
         }
         rows.push(row);
@@ -118,21 +121,21 @@ pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), CommandError> {
 /// The failure of a bug that some range of seeds did not find.
 fn survival(row: &Row, arguments: &Arguments) -> Option<Failure> {
     let hunt = row.hunts.iter().find(|hunt| hunt.check.is_none())?;
-    let (id, seeds) = (row.id, hunt.first_seed..hunt.first_seed.saturating_add(hunt.seeds.max(1)));
+    let (id, seeds) = (&row.id, hunt.first_seed..hunt.first_seed.saturating_add(hunt.seeds.max(1)));
     let command = format!("mutants --only {id} --seeds {seeds:?} --cpu-seconds {}", arguments.cpu_seconds);
     let subject = Subject { engine: arguments.engine, machine: arguments.machine, ..Subject::default() };
     Some(Failure { reason: format!("survived: {id} ({})", row.title), replay: subject.command(&command) })
 }
 
 fn hunt(hunter: &mut Hunter, target: &Target, arguments: &Arguments) -> Result<Row, CommandError> {
-    let id = target.mutant.id();
+    let id = &target.id;
     let hunts = target.ranges.iter().map(|seeds| hunter.hunt(target, seeds, arguments.cpu_seconds));
     let hunts: Vec<_> = hunts.collect::<Result<_, _>>()?;
     let worst = hunts.iter().max_by(|a, b| a.cpu_seconds.total_cmp(&b.cpu_seconds));
     let worst = worst.expect("there is at least one range").clone();
     Ok(Row {
-        id,
-        title: target.mutant.title(),
+        id: id.clone(),
+        title: target.title,
         machine: worst.workload.unwrap_or(target.shares[0].0).machine(),
         killed: hunts.iter().all(|hunt| hunt.check.is_some()),
         worst,

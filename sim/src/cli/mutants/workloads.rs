@@ -23,25 +23,27 @@ pub(super) type Share = (Workload, u32);
 
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
-    use MachineName::{Embedded, Graph, Registers, Transactions, Upgrades};
+    use MachineName::{Embedded, Graph, Hosts, Registers, Transactions, Upgrades};
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
-        Layer::Raft | Layer::MultiRaft => &[(World(Registers), 75), (MadsimOperations, 25)],
+        Layer::Raft | Layer::MultiRaft => {
+            &[(World(Registers), 75), (World(Hosts), 10), (MadsimOperations, 15)]
+        }
         Layer::Log => &[(World(Registers), 45), (World(Embedded), 10), (MadsimOperations, 45)],
-        Layer::Host => &[(World(Embedded), 100)],
+        Layer::Host => &[(World(Embedded), 70), (World(Hosts), 30)],
         Layer::Placement => &[(World(Upgrades), 40), (MadsimOperations, 40), (MadsimUpgrade, 20)],
         Layer::Graph => &[
             (World(Graph), 8),
             (World(Transactions), 17),
-            (MadsimTransactions, 55),
-            (MadsimOneNode, 12),
+            (MadsimTransactions, 45),
+            (MadsimOneNode, 22),
             (MadsimUpgrade, 8),
         ],
         Layer::Transactions => {
-            &[(World(Transactions), 25), (MadsimTransactions, 55), (MadsimOneNode, 12), (MadsimUpgrade, 8)]
+            &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
         Layer::Node => {
-            &[(MadsimTransactions, 50), (MadsimOperations, 32), (MadsimOneNode, 10), (MadsimUpgrade, 8)]
+            &[(MadsimTransactions, 45), (MadsimOperations, 25), (MadsimOneNode, 25), (MadsimUpgrade, 5)]
         }
     }
 }

@@ -31,8 +31,9 @@ pub(super) struct PartResult {
     /// Seeds or regression cases that ran.
     pub(super) runs: u64,
     pub(super) detail: String,
-    /// Whether the budget ended before the last regression case.
-    pub(super) is_incomplete: bool,
+    /// What a search has covered.
+    pub(super) simulated_seconds: f64,
+    pub(super) faults: u64,
     pub(super) failures: Vec<Failure>,
 }
 
@@ -51,7 +52,7 @@ pub(super) fn all() -> Vec<Part> {
     let transactions = Subject { machine: Some(MachineName::Transactions), ..madsim.clone() };
     let upgrade = Subject { upgrade: true, ..transactions.clone() };
     let one_node = Subject { one_node: true, ..transactions.clone() };
-    let seeds = Work::Seeds { weight: 15 };
+    let seeds = |weight| Work::Seeds { weight };
     parts.extend([
         part("madsim build", &madsim, Work::Build),
         part("madsim corpus", &madsim, Work::Corpus("sim/corpus/program")),
@@ -60,10 +61,10 @@ pub(super) fn all() -> Vec<Part> {
         part("madsim transactions determinism", &transactions, Work::Determinism),
         part("madsim upgrade determinism", &upgrade, Work::Determinism),
         part("madsim one node determinism", &one_node, Work::Determinism),
-        part("madsim transactions", &transactions, seeds),
-        part("madsim upgrade", &upgrade, seeds),
-        part("madsim one node", &one_node, seeds),
-        part("madsim operations", &madsim, seeds),
+        part("madsim transactions", &transactions, seeds(28)),
+        part("madsim upgrade", &upgrade, seeds(8)),
+        part("madsim one node", &one_node, seeds(6)),
+        part("madsim operations", &madsim, seeds(14)),
     ]);
     parts
 }
@@ -77,14 +78,13 @@ impl Part {
         matches!(self.work, Work::Build)
     }
 
-    /// The part's relative share of the budget, or `None` for a fixed amount of work.
-    pub(super) fn weight(&self) -> Option<u32> {
+    /// The part's relative share of the budget. A corpus and the regions run whole, however small theirs is.
+    pub(super) fn weight(&self) -> u32 {
         match self.work {
-            Work::Build | Work::Corpus(_) | Work::Regions => None,
-            // One seed of the whole program takes seconds.
-            Work::Determinism if self.engine() == Engine::Madsim => Some(6),
-            Work::Determinism => Some(1),
-            Work::Seeds { weight } => Some(weight),
+            Work::Build => 0,
+            Work::Corpus(_) | Work::Determinism => 1,
+            Work::Regions => 6,
+            Work::Seeds { weight } => weight,
         }
     }
 
@@ -102,8 +102,8 @@ impl Part {
         let seeded = |runs, failures| PartResult {
             runs,
             detail: format!("seeds {first}..{}", first + runs),
-            is_incomplete: false,
             failures,
+            ..PartResult::default()
         };
         Ok(match self.work {
             Work::Build => {
@@ -111,19 +111,13 @@ impl Part {
                 PartResult { detail: "not counted in the budget".to_owned(), ..PartResult::default() }
             }
             Work::Corpus(directory) => {
-                let corpus::Report { runs, cases, failures } =
-                    corpus::replay(&launch::workspace().join(directory), budget)?;
-                PartResult {
-                    runs,
-                    detail: format!("{runs} of {cases} cases"),
-                    is_incomplete: runs < cases,
-                    failures,
-                }
+                let (runs, failures) = corpus::replay(&launch::workspace().join(directory))?;
+                PartResult { runs, detail: format!("{runs} cases"), failures, ..PartResult::default() }
             }
             Work::Regions => {
                 // A measurement with limits, not a search: it keeps the seed of the documented figures.
                 let failures = regions::measure(0, Build::Release)?.1.into_iter().collect();
-                PartResult { runs: 1, detail: "seed 0".to_owned(), is_incomplete: false, failures }
+                PartResult { runs: 1, detail: "seed 0".to_owned(), failures, ..PartResult::default() }
             }
             Work::Determinism => {
                 let (progress, mut runs) = (Progress::start("seeds", None), 0);
@@ -139,7 +133,11 @@ impl Part {
             Work::Seeds { .. } => {
                 let batch = run::Arguments::new(Seeds(first..u64::MAX), self.subject.clone(), arguments.jobs);
                 let report = run::simulate(&batch, Some(budget))?;
-                seeded(report.seeds, report.failures(&batch))
+                let (simulated_seconds, faults) = (report.simulated_seconds, report.fault_count());
+                let result = seeded(report.seeds, report.failures(&batch));
+                let detail =
+                    format!("{}: {simulated_seconds:.0} s simulated, {faults} faults", result.detail);
+                PartResult { detail, simulated_seconds, faults, ..result }
             }
         })
     }

@@ -26,6 +26,8 @@ pub(super) struct Row {
     name: String,
     pub(super) status: Status,
     runs: u64,
+    simulated_seconds: f64,
+    faults: u64,
     pub(super) seconds: f64,
     pub(super) detail: String,
 }
@@ -52,15 +54,13 @@ impl Status {
 
 impl Row {
     pub(super) fn new(part: &Part, result: &PartResult, elapsed: Duration) -> Self {
-        let status = match (result.failures.is_empty(), result.is_incomplete) {
-            (false, _) => Status::Failed,
-            (true, true) => Status::Incomplete,
-            (true, false) => Status::Passed,
-        };
+        let status = if result.failures.is_empty() { Status::Passed } else { Status::Failed };
         Self {
             name: part.name.clone(),
             status,
             runs: result.runs,
+            simulated_seconds: result.simulated_seconds,
+            faults: result.faults,
             seconds: elapsed.as_secs_f64(),
             detail: result.detail.clone(),
         }
@@ -71,6 +71,8 @@ impl Row {
             name: part.name.clone(),
             status: Status::Skipped,
             runs: 0,
+            simulated_seconds: 0.0,
+            faults: 0,
             seconds: 0.0,
             detail: reason.to_owned(),
         }

@@ -25,6 +25,7 @@ use super::{
     certificates::{Certificates, tls_files},
     cluster::Cluster,
     dice::Dice,
+    load::Load,
     profile::Profile,
     registers::{Ask, FIRST, Told},
 };
@@ -36,7 +37,7 @@ use crate::{
 };
 
 /// Nodes of the graph that clients write to and read from.
-const REGISTERS: u64 = 6;
+const REGISTERS: u64 = 4;
 const PROPERTY: &str = "v";
 /// How long the client that only looks waits for an answer.
 const DEADLINE: Duration = Duration::from_secs(8);
@@ -93,7 +94,6 @@ pub(super) struct Clients {
     /// The registers, in order.
     pub(super) registers: Vec<Register>,
     book: Arc<Mutex<Book>>,
-    stop: Arc<AtomicBool>,
     insist: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
     /// Their machines.
@@ -154,10 +154,10 @@ impl Clients {
         profile: &Profile,
         registers: &[Register],
         certificates: &Certificates,
-        dice: &Dice,
+        (dice, load): (&Dice, &Load),
     ) -> Self {
         let book = Arc::<Mutex<Book>>::default();
-        let (stop, insist) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+        let insist = Arc::<AtomicBool>::default();
         let start = |number: u8| {
             let one = One {
                 number,
@@ -166,7 +166,7 @@ impl Clients {
                 profile: profile.clone(),
                 registers: registers.to_vec(),
                 book: Arc::clone(&book),
-                stop: Arc::clone(&stop),
+                load: load.clone(),
                 insist: Arc::clone(&insist),
                 dice: dice.clone(),
                 insisting: Chooser::new(Seeded::new(number.into())),
@@ -175,13 +175,12 @@ impl Clients {
             let machine = cluster.client_machine(number, certificates);
             (machine.spawn(one.run(addresses)), machine.id())
         };
-        let (tasks, machines) = (1..=profile.clients()).map(start).unzip();
-        Self { registers: registers.to_vec(), book, stop, insist, tasks, machines }
+        let (tasks, machines) = (1..=profile.clients()).filter(|_| !registers.is_empty()).map(start).unzip();
+        Self { registers: registers.to_vec(), book, insist, tasks, machines }
     }
 
-    /// Lets each end what it is at. Returns what all of them did.
+    /// Waits until each has ended, once the load is closed. Returns what all of them did.
     pub(super) async fn stop(self) -> (Vec<Register>, Book) {
-        self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.expect("nobody kills a client's machine");
         }
@@ -226,7 +225,7 @@ struct One {
     profile: Profile,
     registers: Vec<Register>,
     book: Arc<Mutex<Book>>,
-    stop: Arc<AtomicBool>,
+    load: Load,
     insist: Arc<AtomicBool>,
     dice: Dice,
     /// What it asks for when it insists.
@@ -245,7 +244,7 @@ impl One {
         let deadline = attempt_timeout * attempts;
         let options = ClientOptions { client_id: name, deadline, attempt_timeout, ..options(&self.profile) };
         let client = Client::connect(addresses, options).await.expect("addresses and certificates are good");
-        while !self.stop.load(Ordering::Relaxed) {
+        while self.load.admit().await {
             let (number, think) = (u32::from(self.number), nanos(self.profile.shared.think));
             let (wait, asks) = self.dice.with(|choices| workload::wake(choices, number, think));
             sleep(Duration::from_nanos(wait)).await;

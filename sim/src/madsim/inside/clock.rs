@@ -67,6 +67,11 @@ impl Clocks {
         self.with(node, |clock, now| clock.at(now))
     }
 
+    /// The time since the run began, by a node's clock. It drifts and jumps with that.
+    pub(super) fn wall_time(&self, node: NodeId) -> Duration {
+        self.show(node) - Clock::of(node, self.time.now_instant() - self.time.elapsed()).showed
+    }
+
     /// When a node's clock will show `time`, if nothing happens to it until then.
     pub(super) fn wake_at(&self, node: NodeId, time: Instant) -> Instant {
         self.with(node, |clock, now| {

@@ -13,13 +13,9 @@ use kotoba_db_cluster::{
     ResourceLimits, Tuning, error::ClusterError, storage::graph_store::RedbStore,
 };
 use madsim::{
-    plugin::simulator,
-    rand::{Rng as _, thread_rng},
-    runtime::Handle,
-    task::NodeId as MachineId,
-    time::TimeHandle,
+    plugin::simulator, rand::Rng as _, runtime::Handle, task::NodeId as MachineId, time::TimeHandle,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::{
     certificates::{Certificates, tls_files},
@@ -30,6 +26,7 @@ use super::{
     profile::Profile,
     regions::Region,
     store::{AuditedStore, StoreDamage},
+    stream::Stream,
     transactions::leftovers::Stores,
     wire::Wires,
 };
@@ -41,7 +38,9 @@ const REPLACED: &str = "damaged-disk-replaced";
 /// A node's data directory.
 const DATA: &str = "/data";
 const SEGMENT_BYTES: u64 = 4 << 20;
+const SHRUNK_SEGMENT_BYTES: u64 = 64 << 10;
 const STORE_CACHE_BYTES: usize = 4 << 20;
+const WATCH_INTERVAL: Duration = Duration::from_millis(5);
 
 /// All nodes of a run.
 pub(super) struct Cluster {
@@ -60,6 +59,7 @@ pub(super) struct Cluster {
     pub(super) alarms: AlarmLog,
     ears: Ears,
     overseer: Overseer,
+    are_faults_over: watch::Sender<bool>,
 }
 
 /// How often each of several things happened.
@@ -97,8 +97,8 @@ struct SmallStorage {
 }
 
 impl SmallStorage {
-    fn draw() -> Self {
-        let pick = || thread_rng().gen_range(0..4);
+    fn draw(mut rng: Stream) -> Self {
+        let mut pick = || rng.gen_range(0..4);
         Self {
             segment_bytes: [24, 28, 32, 32][pick()] << 10,
             cache_bytes: [1, 4 << 10, 1 << 20, 1 << 20][pick()],
@@ -155,9 +155,11 @@ impl Cluster {
         for (number, &address) in (1..).zip(&addresses) {
             let stop = Arc::new(Notify::new());
             let store_damage = PendingDamage::default();
+            let settings = Stream::named(&format!("settings of node {number}"));
             let plan = Plan {
                 store_damage: Arc::clone(&store_damage),
-                small: has_small_storage(profile).then(SmallStorage::draw),
+                small: has_small_storage(profile).then(|| SmallStorage::draw(settings.clone())),
+                settings,
                 overseer: overseer.clone(),
                 stop: Arc::clone(&stop),
                 number,
@@ -189,6 +191,7 @@ impl Cluster {
             alarms,
             ears,
             overseer,
+            are_faults_over: watch::Sender::new(false),
         })
     }
 
@@ -210,9 +213,27 @@ impl Cluster {
     }
 
     /// Something breaks.
-    pub(super) fn fault(&self, situation: Situation, what: &str) {
-        *lock(&self.faults).entry(situation.name()).or_default() += 1;
-        self.tell(situation.name(), what);
+    pub(super) fn fault(&self, class: &'static str, what: &str) {
+        *lock(&self.faults).entry(class).or_default() += 1;
+        self.tell(class, what);
+    }
+
+    /// Waits for the end of one fault, which comes early if all faults end.
+    pub(super) async fn outlast(&self, duration: Duration) {
+        let mut are_over = self.are_faults_over.subscribe();
+        drop(madsim::time::timeout(duration, are_over.wait_for(|are_over| *are_over)).await);
+    }
+
+    /// Ends every fault now, as it would have ended later.
+    pub(super) async fn end_faults(&self) {
+        self.nodes.iter().for_each(|machine| simulator::<Disks>().heal(machine.id));
+        self.are_faults_over.send_replace(true);
+        madsim::time::sleep(2 * WATCH_INTERVAL).await;
+        // A node stops at a failed flush, and needs its operator.
+        for machine in self.nodes.iter().filter(|machine| simulator::<Disks>().has_failed_sync(machine.id)) {
+            self.resume(machine);
+            self.kill(machine, End::Killed);
+        }
     }
 
     /// Something happened that is no fault.
@@ -289,7 +310,7 @@ impl Cluster {
     pub(super) fn damage(&self, machine: &Machine, pick: impl FnMut(u64) -> u64) -> bool {
         let Some(what) = simulator::<Disks>().damage(machine.id, pick) else { return false };
         self.overseer.damaged(machine.id);
-        self.fault(Situation::Damaged, &format!("n{}: {what}", machine.number));
+        self.fault(Situation::Damaged.name(), &format!("n{}: {what}", machine.number));
         true
     }
 
@@ -359,7 +380,7 @@ impl Cluster {
                     self.note("crashed-in-disk-operation", &format!("n{}", machine.number));
                     self.resume(machine);
                     self.kill(machine, End::PowerLost);
-                    self.later(machine, Duration::from_millis(700));
+                    self.later(machine, Duration::from_millis(200));
                 } else if self.is_up(machine) && self.handle.is_exit(machine.id) {
                     self.note("process-ended", &format!("n{}", machine.number));
                     if self.is_damaged(machine) || self.overseer.has_discarded_all(machine.id) {
@@ -370,7 +391,7 @@ impl Cluster {
                     }
                 }
             }
-            madsim::time::sleep(Duration::from_millis(5)).await;
+            madsim::time::sleep(WATCH_INTERVAL).await;
         }
     }
 
@@ -423,6 +444,7 @@ pub(super) fn address(number: u8) -> SocketAddr {
 struct Plan {
     store_damage: PendingDamage,
     small: Option<SmallStorage>,
+    settings: Stream,
     overseer: Overseer,
     number: u8,
     address: SocketAddr,
@@ -477,7 +499,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         // Every restart may switch the mode.
         let mut limits = ResourceLimits::default();
         limits.full_copy = [FullCopy::Auto, FullCopy::Always, FullCopy::Always, FullCopy::Never]
-            [thread_rng().gen_range(0..4)];
+            [plan.settings.clone().gen_range(0..4)];
         builder = builder.limits(limits);
     }
     if plan.profile.tls {
@@ -526,7 +548,7 @@ fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
     if profile.regions {
         tuning.raft = Region::of_node(node).tuning();
     }
-    tuning.log.segment_bytes = SEGMENT_BYTES;
+    tuning.log.segment_bytes = if profile.bounds == 0 { SEGMENT_BYTES } else { SHRUNK_SEGMENT_BYTES };
     if let Some(small) = small {
         tuning.log.segment_bytes = small.segment_bytes;
         tuning.log.disk_budget_bytes = 4 * small.segment_bytes;

@@ -25,7 +25,10 @@ use madsim::{
     time::TimeHandle,
 };
 
-use super::file::{Contents, Fate};
+use super::{
+    file::{Contents, Fate},
+    stream::Stream,
+};
 pub(super) use image::{LOG_DIR, SNAPSHOT_DIR};
 pub(super) use trap::{Effect, Site};
 use trap::{Operation, Trap};
@@ -39,7 +42,7 @@ const PAGE_BYTES: usize = 4096;
 /// The disks of all nodes.
 pub(super) struct Disks {
     disks: Arc<Mutex<BTreeMap<NodeId, Machine>>>,
-    rng: GlobalRng,
+    rng: Stream,
 }
 
 /// How a process ends.
@@ -94,6 +97,8 @@ struct Machine {
     trap: Option<Trap>,
     sprung: Option<(Site, Effect)>,
     failing_syncs: u32,
+    /// A flush has failed in this life of the process.
+    has_failed_sync: bool,
     /// A flush of something else than the log failed: the machine is rebooted, not the process alone.
     distrusted: bool,
     full: Option<Full>,
@@ -118,8 +123,8 @@ struct Renaming {
 }
 
 impl Simulator for Disks {
-    fn new(rng: &GlobalRng, _: &TimeHandle, _: &Config) -> Self {
-        Self { disks: Arc::default(), rng: rng.clone() }
+    fn new(_: &GlobalRng, _: &TimeHandle, _: &Config) -> Self {
+        Self { disks: Arc::default(), rng: Stream::named("disks") }
     }
 }
 
@@ -153,7 +158,7 @@ impl Disks {
             machine.life += 1;
             machine.open.clear();
             machine.locked.clear();
-            machine.crash_in = None;
+            (machine.crash_in, machine.has_failed_sync) = (None, false);
             let distrusted = std::mem::take(&mut machine.distrusted);
             let (halted, keeps_power) =
                 (std::mem::take(&mut machine.halted), std::mem::take(&mut machine.keeps_power));
@@ -238,6 +243,11 @@ impl Disks {
     /// The next flushes fail.
     pub(super) fn fail_syncs(&self, node: NodeId, count: u32) {
         self.with(node, |machine| machine.failing_syncs = count);
+    }
+
+    /// Whether a flush has failed since the process began.
+    pub(super) fn has_failed_sync(&self, node: NodeId) -> bool {
+        self.with(node, |machine| machine.has_failed_sync)
     }
 
     /// There is no room any more, or there is again.
@@ -514,6 +524,7 @@ impl Machine {
         if self.failing_syncs > 0 {
             self.failing_syncs -= 1;
             self.figures.failed_syncs += 1;
+            self.has_failed_sync = true;
             self.distrusted |= !self.is_of(file, is_log);
             if let Ok(contents) = self.file(file) {
                 contents.fail_sync();

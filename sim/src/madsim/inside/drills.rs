@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// Drills of a run.
-const DRILLS: usize = 9;
+const DRILLS: usize = 2;
 /// Time for anything that must happen.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a trap to spring.

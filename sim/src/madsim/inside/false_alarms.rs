@@ -14,7 +14,7 @@ use madsim::task::NodeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// How long a wrong measurement lasts: long enough to raise an alarm.
-const EPOCH_SECONDS: u64 = 4;
+pub(super) const EPOCH: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Default)]
 pub(super) struct FalseAlarms {
@@ -28,17 +28,20 @@ impl FalseAlarms {
         Self { seed, ..Self::default() }
     }
 
-    /// Falsifies measurements while `faults` runs, in every third seed. Returns the number of falsified ticks.
-    pub(super) async fn during(&self, faults: impl Future<Output = ()>) -> u64 {
-        self.is_active.store(self.seed % 3 == 2, Relaxed);
-        faults.await;
+    /// Falsifies measurements from now on.
+    pub(super) fn begin(&self) {
+        self.is_active.store(true, Relaxed);
+    }
+
+    /// Returns the number of falsified ticks.
+    pub(super) fn end(&self) -> u64 {
         self.is_active.store(false, Relaxed);
         self.ticks.load(Relaxed)
     }
 
     /// The bits for one tick of a node's detector. Half of its epochs have some.
     pub(super) fn bits(&self, node: NodeId, now: Duration) -> Option<u64> {
-        let epoch = now.as_secs() / EPOCH_SECONDS;
+        let epoch = now.as_secs() / EPOCH.as_secs();
         let hash =
             |purpose: &str| xxh3_64_with_seed(format!("{purpose} {node} {epoch}").as_bytes(), self.seed);
         (self.is_active.load(Relaxed) && hash("whether").is_multiple_of(2)).then(|| {

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     choice::Topic,
-    faults::{self, Deposition, FIRST_FAULT, Fault, Kind, Links, LostAnswers, Pattern, Sight},
-    history::TrueTime,
+    faults::{self, Deposition, Fault, Kind, Links, LostAnswers, Pattern, Sight},
+    history::{TrueTime, nanos},
     profile::Profile,
     situations::Situation,
 };
@@ -35,7 +35,7 @@ const LEFT_OUT: [Kind; 1] = [
 /// How often an operator wanted a node for something else.
 const DUTIES: &str = "duties-assigned";
 /// Disk operations within which a machine crashes that is to crash inside one.
-const OPERATIONS: u64 = 60;
+const OPERATIONS: u64 = 30;
 /// A node whose disk failed or changed is started again within this time.
 const FAULTED_LIFE: TrueTime = 4_000_000_000;
 
@@ -51,23 +51,49 @@ pub(super) struct Chaos {
 }
 
 impl Chaos {
-    /// Causes faults for as long as the profile says.
-    pub(super) async fn run(self) {
-        let end = TimeHandle::current().elapsed() + self.profile.chaos;
+    /// Lets the clocks drift.
+    pub(super) fn begin(&self) {
         for machine in self.cluster.nodes() {
             let drift = self.dice.with(|choices| faults::drift(choices, number(machine), &self.profile));
             simulator::<Clocks>().drift(machine.id, drift);
         }
-        sleep(Duration::from_nanos(FIRST_FAULT)).await;
-        while TimeHandle::current().elapsed() < end {
-            let sight = self.sight();
-            let (wait, fault) = self.dice.with(|choices| faults::next(choices, &self.profile, &sight));
-            if let Some(fault) = fault {
-                self.strike(fault);
-            }
-            let left = end.saturating_sub(TimeHandle::current().elapsed());
-            sleep(Duration::from_nanos(wait).min(left)).await;
+    }
+
+    /// Draws the next fault, and causes it.
+    pub(super) fn strike_next(&self) {
+        let sight = self.sight();
+        if let (_, Some(fault)) = self.dice.with(|choices| faults::next(choices, &self.profile, &sight)) {
+            self.strike(self.shorten(fault));
         }
+    }
+
+    /// The fast engine's faults last for seconds. These last for a few election timeouts.
+    fn scale(&self, length: TrueTime) -> TrueTime {
+        Duration::from_nanos(length).as_micros() as u64 * self.profile.election.as_millis() as u64
+    }
+
+    fn shorten(&self, fault: Fault) -> Fault {
+        match fault {
+            Fault::Pause(at, length) => Fault::Pause(at, self.scale(length)),
+            Fault::Stall(at, length) => Fault::Stall(at, self.scale(length) / 2),
+            Fault::Full(at, length) => Fault::Full(at, self.scale(length)),
+            Fault::Links(Links::Clog(from, to, length)) => {
+                Fault::Links(Links::Clog(from, to, self.scale(length)))
+            }
+            Fault::Links(Links::Flap(from, to, length)) => {
+                Fault::Links(Links::Flap(from, to, self.scale(length)))
+            }
+            Fault::LostAnswers(lost) => Fault::LostAnswers(LostAnswers {
+                length: self.scale(lost.length),
+                killed_after: lost.killed_after.map(|wait| self.scale(wait)),
+                ..lost
+            }),
+            other => other,
+        }
+    }
+
+    fn downtime(&self, machine: &Machine) -> TrueTime {
+        self.scale(self.dice.with(|choices| faults::downtime(choices, number(machine))))
     }
 
     fn sight(&self) -> Sight {
@@ -133,7 +159,7 @@ impl Chaos {
     }
 
     fn note(&self, situation: Situation, what: &str) {
-        self.cluster.fault(situation, what);
+        self.cluster.fault(situation.name(), what);
     }
 
     fn after(
@@ -144,7 +170,7 @@ impl Chaos {
     ) {
         let (cluster, machine) = (Arc::clone(&self.cluster), machine.clone());
         madsim::task::spawn(async move {
-            sleep(Duration::from_nanos(nanos)).await;
+            cluster.outlast(Duration::from_nanos(nanos)).await;
             act(&cluster, &machine);
         });
     }
@@ -161,7 +187,7 @@ impl Chaos {
         let end = self.end(machine);
         self.note(Situation::Crashed, &format!("n{}: {end:?}", machine.number));
         self.cluster.kill(machine, end);
-        let down = self.dice.with(|choices| faults::downtime(choices, number(machine)));
+        let down = self.downtime(machine);
         self.after(down, machine, |cluster, machine| cluster.restart(machine));
     }
 
@@ -175,7 +201,7 @@ impl Chaos {
     /// A node is started again within a few seconds, if it runs then.
     fn restart_later(&self, machine: &Machine) {
         let (time, end) = (self.dice.below(Topic::Down, number(machine), FAULTED_LIFE), self.end(machine));
-        self.after(time, machine, move |cluster, machine| {
+        self.after(self.scale(time), machine, move |cluster, machine| {
             // One that stands still is started again too.
             cluster.resume(machine);
             if cluster.is_up(machine) {
@@ -212,7 +238,7 @@ impl Chaos {
             self.note(Situation::Wiped, &format!("n{}", machine.number));
             self.cluster.kill(machine, End::PowerLost);
             self.cluster.wipe(machine);
-            let down = self.dice.with(|choices| faults::downtime(choices, number(machine)));
+            let down = self.downtime(machine);
             self.after(down, machine, |cluster, machine| cluster.restart(machine));
         }
     }
@@ -298,8 +324,9 @@ impl Chaos {
 
     fn cut_for(&self, length: TrueTime, from: NodeId, to: NodeId) {
         simulator::<Wires>().cut(from, to);
+        let cluster = Arc::clone(&self.cluster);
         madsim::task::spawn(async move {
-            sleep(Duration::from_nanos(length)).await;
+            cluster.outlast(Duration::from_nanos(length)).await;
             simulator::<Wires>().mend(from, to);
         });
     }
@@ -307,10 +334,11 @@ impl Chaos {
     fn change_links(&self, links: Links) {
         let nodes = self.cluster.nodes();
         match links {
-            Links::Heal => self.cut(None),
+            Links::Heal => simulator::<Wires>().heal(),
             Links::Cut(pattern) => {
                 self.note(Situation::Partitioned, &format!("{pattern:?}"));
-                self.cut(Some(pattern));
+                let longest = nanos(6 * self.profile.election);
+                self.cut(pattern, self.dice.below(Topic::Link, 0, longest));
             }
             Links::Clog(from, to, length) => {
                 self.note(Situation::Clogged, &format!("n{} to n{}", nodes[from].number, nodes[to].number));
@@ -320,22 +348,20 @@ impl Chaos {
                 let text = format!("n{} to n{}", nodes[from].number, nodes[to].number);
                 self.note(Situation::Flapping, &text);
                 let link = (nodes[from].id, nodes[to].id);
-                madsim::task::spawn(flap(self.dice.clone(), link, Duration::from_nanos(length)));
+                madsim::task::spawn(flap(Arc::clone(&self.cluster), self.dice.clone(), link, length));
             }
         }
     }
 
-    /// Cuts the links of a pattern, clients' too, and mends all others.
-    fn cut(&self, pattern: Option<Pattern>) {
+    /// Cuts the links of a pattern, clients' too.
+    fn cut(&self, pattern: Pattern, length: TrueTime) {
         let nodes = self.cluster.nodes();
         let everybody: Vec<NodeId> =
             nodes.iter().map(|node| node.id).chain(self.clients.iter().copied()).collect();
         for (from, &one) in everybody.iter().enumerate() {
-            for (to, &other) in everybody.iter().enumerate().filter(|(to, _)| *to != from) {
-                if pattern.is_some_and(|pattern| pattern.cuts(nodes.len(), from, to)) {
-                    simulator::<Wires>().cut(one, other);
-                } else {
-                    simulator::<Wires>().mend(one, other);
+            for (to, &other) in everybody.iter().enumerate() {
+                if from != to && pattern.cuts(nodes.len(), from, to) {
+                    self.cut_for(length, one, other);
                 }
             }
         }
@@ -347,16 +373,22 @@ fn number(machine: &Machine) -> u32 {
     u32::from(machine.number) - 1
 }
 
-async fn flap(dice: Dice, (from, to): (NodeId, NodeId), length: Duration) {
-    let end = TimeHandle::current().elapsed() + length;
+async fn flap(cluster: Arc<Cluster>, dice: Dice, (from, to): (NodeId, NodeId), length: TrueTime) {
     let wires = simulator::<Wires>();
-    while TimeHandle::current().elapsed() < end {
-        if wires.is_cut(from, to) {
-            wires.mend(from, to);
-        } else {
-            wires.cut(from, to);
+    let flapping = async {
+        loop {
+            if wires.is_cut(from, to) {
+                wires.mend(from, to);
+            } else {
+                wires.cut(from, to);
+            }
+            sleep(Duration::from_nanos(dice.with(faults::flap))).await;
         }
-        sleep(Duration::from_nanos(dice.with(faults::flap))).await;
+    };
+    tokio::select! {
+        biased;
+        () = cluster.outlast(Duration::from_nanos(length)) => {}
+        () = flapping => {}
     }
     wires.mend(from, to);
 }

@@ -116,7 +116,7 @@ impl Contents {
             let piece = (PAGE - at).min(bytes.len() - done);
             let bytes = &bytes[done..done + piece];
             done += piece;
-            if !self.pages.contains_key(&page) && bytes.iter().all(|&byte| byte == 0) {
+            if !self.pages.contains_key(&page) && bytes == &[0; PAGE][..piece] {
                 continue;
             }
             self.remember(page, at, piece);

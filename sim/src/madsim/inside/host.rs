@@ -16,14 +16,14 @@ use kotoba_db_cluster::{
 };
 use madsim::{
     plugin::{node, simulator},
-    rand::{RngCore as _, thread_rng},
+    rand::RngCore as _,
     time::{TimeHandle, sleep},
 };
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
     clock::Clocks, dice::Dice, disk::Disks, false_alarms::FalseAlarms, overseer::Overseer,
-    profile::Conditions, wire::Wires, work_limit,
+    profile::Conditions, stream::Stream, wire::Wires, work_limit,
 };
 use crate::choice::Topic;
 
@@ -64,6 +64,9 @@ pub(super) struct World {
     pub(super) conditions: Conditions,
     pub(super) dice: Dice,
     pub(super) false_alarms: FalseAlarms,
+    pub(super) entropy: Stream,
+    pub(super) job_times: Stream,
+    pub(super) replication_failures: Stream,
 }
 
 impl Host for World {
@@ -76,12 +79,16 @@ impl Host for World {
         simulator::<Clocks>().show(node())
     }
 
+    fn wall_time(&self) -> Duration {
+        simulator::<Clocks>().wall_time(node())
+    }
+
     fn wake_at(&self, time: Instant) -> Instant {
         simulator::<Clocks>().wake_at(node(), time)
     }
 
     fn random(&self, bytes: &mut [u8]) {
-        thread_rng().fill_bytes(bytes);
+        self.entropy.clone().fill_bytes(bytes);
     }
 
     fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Acceptor>> {
@@ -98,7 +105,7 @@ impl Host for World {
 
     fn job(&self, thread: &'static str) -> Waiting<()> {
         work_limit::charge();
-        let (node, mut time) = (node(), self.conditions.job(&mut thread_rng(), thread));
+        let (node, mut time) = (node(), self.conditions.job(&mut self.job_times.clone(), thread));
         if thread.starts_with("wal") {
             time += simulator::<Disks>().flush_delay(node, TimeHandle::current().now_instant());
         }
@@ -143,7 +150,7 @@ impl Watcher for World {
     }
 
     fn fails_replication(&self, failure_rate: f32) -> bool {
-        self.conditions.fails_replication(&mut thread_rng(), failure_rate)
+        self.conditions.fails_replication(&mut self.replication_failures.clone(), failure_rate)
     }
 }
 

@@ -15,8 +15,12 @@ use super::{
 };
 use crate::{
     choice::Schedule,
-    madsim::scenarios::{FAULT_SECONDS, Scenario},
+    madsim::{
+        outcome::Outcome,
+        scenarios::{FAULT_SECONDS, Scenario},
+    },
     profile::{FailureRate, Scale, Setup},
+    sites::Sides,
 };
 
 /// Runs one seed and prints what it came to as one line of JSON.
@@ -27,7 +31,7 @@ struct Arguments {
     /// A mutant to run as.
     #[arg(long)]
     mutant: Option<String>,
-    /// Five nodes, one partition, a minute of faults: what speed is measured with.
+    /// Five nodes, one partition, a hundred rounds: what speed is measured with.
     #[arg(long)]
     benchmark: bool,
     /// With clients that run transactions.
@@ -63,6 +67,14 @@ struct Arguments {
     /// Tell the choices that were made.
     #[arg(long)]
     tell_choices: bool,
+}
+
+#[derive(serde::Serialize)]
+struct Printed<'a> {
+    #[serde(flatten)]
+    outcome: &'a Outcome,
+    #[serde(flatten)]
+    sides: Sides,
 }
 
 /// Runs the program.
@@ -111,7 +123,8 @@ pub fn main() -> ExitCode {
     if !tell_choices {
         outcome.choices = Schedule::default();
     }
-    let line = serde_json::to_string(&outcome).expect("texts and numbers always become JSON");
+    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached() })
+        .expect("texts and numbers always become JSON");
     if writeln!(io::stdout(), "{line}").is_err() {
         return ExitCode::from(2);
     }
@@ -121,10 +134,7 @@ pub fn main() -> ExitCode {
 /// Puts a known bug into the product. Returns whether this build has it.
 #[cfg(kotoba_mutants)]
 fn activate(id: &str) -> bool {
-    use kotoba_db_cluster::mutants;
-    let mutant = mutants::Mutant::by_id(id);
-    mutants::activate(mutant);
-    mutant.is_some()
+    kotoba_base::mutants::activate_by_id(id)
 }
 
 /// Only builds with `--cfg kotoba_mutants` have any.

@@ -19,7 +19,7 @@ use crate::{
 
 /// How long the partitions may take to come to rest once everything is healed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
-const POLL: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(200);
 
 /// Changes what nodes are there for.
 #[derive(Clone)]

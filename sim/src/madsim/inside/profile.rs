@@ -1,18 +1,7 @@
-//! How a run of the whole program is set up: what is drawn for both engines, and what only a program
-//! has.
+//! How a run of the whole program is set up.
 //!
-//! Some of the shared profile says nothing here:
-//!
-//! | left out | because |
-//! |---|---|
-//! | `limits`, `apply_batch`, `cache_bytes`, `segment_bytes` | a program has its own, which `bounds` shrinks |
-//! | `snapshot_padding`, `failed_builds` | snapshots are those of a real store |
-//! | `burst`, `reused_ids` | the client library asks for one thing at a time, and numbers requests itself |
-//! | `duplication`, `replay`, `queue_max` | TCP delivers once, in order, and makes the sender wait |
-//! | `administration`, but for `resizes` | the program hands over leaderships and compacts its logs itself |
-//! | `wall` | a program reads no wall clock |
-//! | `lease` | a program has its own; `leased_reads` says whether every second read may use it |
-//! | `judged` | every history is |
+//! It uses the fast engine's profile for the size of the cluster, its timing and the kinds of faults. [`swarm`] draws those that
+//! apply to a program.
 
 use std::{
     collections::BTreeMap,
@@ -21,21 +10,22 @@ use std::{
 };
 
 use kotoba_db_cluster::{FeatureLevel, NetworkTuning};
-use madsim::{
-    rand::{GlobalRng, Rng as _},
-    task::NodeId,
-};
+use madsim::{rand::Rng as _, task::NodeId};
 
-use super::{availability::Trial, clients::now};
+use super::{
+    availability::Trial,
+    clients::now,
+    run::Nodes,
+    stream::Stream,
+    swarm::{self, Feature, Picker, Swarm},
+    upgrade,
+};
 use crate::{
-    choice::{Chooser, Topic},
+    choice::Chooser,
     history::TrueTime,
     profile::{self, Scale, Setup},
 };
 
-/// An operation takes the processor a hundred times as long as in the world, so there are fewer.
-const CLIENTS_MAX: u32 = 6;
-const THINK_MIN: Duration = Duration::from_millis(100);
 const TRANSACTIONS_LEVEL: u32 = 3;
 const CATALOGUE_LEVEL: u32 = 4;
 const SEARCH_LEVEL: u32 = 9;
@@ -47,6 +37,7 @@ const DEFAULT_PARTITIONS: u32 = 64;
 pub(super) struct Profile {
     /// What both engines draw.
     pub(super) shared: profile::Profile,
+    pub(super) swarm: Swarm,
     /// Whether all connections are encrypted.
     pub(super) tls: bool,
     /// How often the store is made durable.
@@ -70,25 +61,16 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// Draws a profile.
-    pub(super) fn draw(choices: &mut Chooser, setup: Setup) -> Self {
-        let mut shared = profile::Profile::of(choices, setup);
-        shared.clients = shared.clients.min(CLIENTS_MAX);
-        shared.think = shared.think.max(THINK_MIN);
-        // A program refuses to wait for less.
-        shared.election = shared.election.max(3 * shared.heartbeat);
-        let mut pick = |list: &[u64]| choices.one_of(Topic::Profile, 1, list);
-        let tls = pick(&[0, 0, 1]) == 1;
-        let persist_interval = Duration::from_millis(pick(&[2_000, 500, 10_000]));
-        let snapshot_bytes_per_second = pick(&[0, 0, 1 << 20]);
-        let is_shrunk = pick(&[0, 1, 1, 1, 1]) == 1 && setup.scale != Scale::Benchmark;
+    /// Production's bounds and deadlines, and no faults.
+    fn healthy(setup: Setup) -> Self {
         Self {
+            shared: profile::Profile::of(&mut Chooser::calm(), setup),
+            swarm: Swarm::default(),
+            tls: false,
+            persist_interval: Duration::from_secs(2),
+            snapshot_bytes_per_second: 0,
             request_timeout: NetworkTuning::default().request_timeout,
-            bounds: if is_shrunk { choices.below(Topic::Profile, 1, 1 << 32) } else { 0 },
-            shared,
-            tls,
-            persist_interval,
-            snapshot_bytes_per_second,
+            bounds: 0,
             transactions: false,
             regions: false,
             scaling: false,
@@ -97,54 +79,61 @@ impl Profile {
         }
     }
 
+    /// Draws a run with faults. Its timeouts are short, because an idle second costs as much as ten commits.
+    pub(super) fn draw(choices: &mut Chooser, setup: Setup, nodes: Nodes, transactions: bool) -> Self {
+        let (mut profile, picker) = (Self::healthy(setup), &mut Picker(choices));
+        profile.transactions = transactions;
+        profile.swarm = Swarm::draw(picker, transactions, setup.scale);
+        let shared = &mut profile.shared;
+        swarm::draw_faults(picker, shared, transactions);
+        shared.election = picker.millis("election", &[200, 200, 300]);
+        shared.heartbeat = shared.election / 3;
+        shared.hibernation = Some(picker.millis("hibernation", &[0, 1_000, 10_000]));
+        shared.hesitation = picker.millis("hesitation", &[0, 0, 0, 200]);
+        shared.retained_bytes = picker.pick("retained bytes", &[1 << 20, 0, 0, 300, 10_000]);
+        shared.clients = if transactions { 1 } else { picker.pick("clients", &[4, 2, 6]) };
+        shared.think = picker.millis("think", &[10, 30]);
+        shared.patience = (picker.millis("attempt", &[500, 200, 1_500]), picker.pick("attempts", &[4, 2, 1]));
+        if setup.scale != Scale::Benchmark {
+            shared.hosts = if nodes.only_one { 1 } else { picker.pick("nodes", &[3, 3, 3, 3, 3, 2, 4, 5]) };
+            shared.groups = picker.pick("partitions", &[2, 2, 3, 1, 2, 3, 4]);
+            if profile.swarm.has(Feature::StorageDrills) || !picker.one_in("production bounds", 8) {
+                // Readers and cleanups wait for the locks of every dead coordinator.
+                let is_quick = |bounds: &u64| lock_timeout(*bounds) <= Duration::from_millis(500);
+                profile.bounds = (1 + picker.below("bounds", 1 << 32)..).find(is_quick).expect("most are");
+            }
+        }
+        profile.tls = picker.one_in("tls", 10);
+        profile.persist_interval = picker.millis("persist interval", &[500, 100, 2_000, 10_000]);
+        profile.snapshot_bytes_per_second = picker.pick("snapshot rate", &[0, 0, 1 << 20]);
+        if !profile.swarm.has(Feature::HealthyRound) && !profile.swarm.has(Feature::StorageDrills) {
+            profile.request_timeout = picker.millis("deadline", &[700, 700, 1_200, 2_500]);
+        }
+        if nodes.to_be_upgraded {
+            profile.first_level = upgrade::draw_level(picker.0);
+        }
+        profile
+    }
+
     /// Five nodes in three regions, where nothing breaks by chance.
     pub(super) fn of_regions() -> Self {
-        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (5, 4);
         Self { regions: true, ..calm }
     }
 
     /// So many nodes with default settings, where nothing breaks by chance.
     pub(super) fn of_scaling(nodes: u8) -> Self {
-        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (nodes.into(), DEFAULT_PARTITIONS);
         Self { scaling: true, ..calm }
     }
 
     /// The cluster of an availability trial, where nothing breaks by chance.
     pub(super) fn of_trial(trial: Trial) -> Self {
-        let mut calm = Self::draw(&mut Chooser::calm(), Setup::default());
+        let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (trial.scenario.nodes.into(), TRIAL_PARTITIONS);
         Self { tls: trial.draw("tls", &[false, false, false, true]), trial: Some(trial), ..calm }
-    }
-
-    /// The same with transactions, which take the place of most other clients.
-    ///
-    /// A transaction takes dozens of round trips, and under the worst conditions few commit. So most of these runs have a fast
-    /// network, and some have only the faults that are aimed at transactions.
-    pub(super) fn with_transactions(mut self, choices: &mut Chooser) -> Self {
-        let mut pick = |list: &[u32]| choices.one_of(Topic::Profile, 3, list);
-        let (shared, healthy) =
-            (&mut self.shared, profile::Profile::of(&mut Chooser::calm(), Setup::default()));
-        (shared.groups, shared.clients, shared.think) = (pick(&[2, 3, 2, 3, 4, 1]), 1, 3 * THINK_MIN);
-        // An upgrade needs its time.
-        if self.first_level == FeatureLevel::CURRENT {
-            shared.chaos = Duration::from_secs(pick(&[12, 12, 20]).into());
-        }
-        let harshness = pick(&[0, 0, 1, 1, 2]);
-        if harshness < 2 {
-            (shared.network.loss, shared.network.late) = (healthy.network.loss, healthy.network.late);
-            // Where a flush takes longer than getting a timestamp, readers overtake writes.
-            shared.disk.latency = Duration::from_micros(pick(&[300, 15_000, 40_000]).into());
-            shared.process.aimed_crashes = 0;
-            shared.fault_every =
-                shared.fault_every.max(Duration::from_secs(if harshness == 0 { 600 } else { 2 }));
-        }
-        Self {
-            transactions: true,
-            request_timeout: Duration::from_millis(pick(&[5000, 2500, 2500]).into()),
-            ..self
-        }
     }
 
     /// Whether the first feature level has constraints.
@@ -171,6 +160,14 @@ impl Profile {
     pub(super) fn clients(&self) -> u8 {
         small(self.shared.clients)
     }
+}
+
+/// The nodes' lock timeout under a seed of bounds.
+pub(super) fn lock_timeout(bounds: u64) -> Duration {
+    // As in `session`. A bound depends on its constant's name.
+    const LOCK_TIMEOUT_MS: u64 = 3_000;
+    let _bounds = kotoba_db_cluster::bounds::shrink(bounds);
+    Duration::from_millis(kotoba_base::bound!(LOCK_TIMEOUT_MS, 250))
 }
 
 fn small(number: u32) -> u8 {
@@ -209,7 +206,7 @@ impl Conditions {
     }
 
     /// How long a thread of a program takes for a job.
-    pub(super) fn job(&self, rng: &mut GlobalRng, thread: &str) -> Duration {
+    pub(super) fn job(&self, rng: &mut Stream, thread: &str) -> Duration {
         let (late, flush) = self.ask(|profile| {
             // The thread that reads entries back for messages.
             let late = if thread == "snapshots" { profile.late_reads } else { profile.late };
@@ -223,7 +220,7 @@ impl Conditions {
     }
 
     /// How much later than usual a segment arrives.
-    pub(super) fn delay(&self, rng: &mut GlobalRng) -> Duration {
+    pub(super) fn delay(&self, rng: &mut Stream) -> Duration {
         let (loss, late) = self.ask(|profile| (profile.network.loss, profile.network.late));
         let mut delay = Duration::ZERO;
         if happens(rng, late.0) {
@@ -233,7 +230,7 @@ impl Conditions {
     }
 
     /// Whether a message that replicates something is lost at a node with this failure rate.
-    pub(super) fn fails_replication(&self, rng: &mut GlobalRng, failure_rate: f32) -> bool {
+    pub(super) fn fails_replication(&self, rng: &mut Stream, failure_rate: f32) -> bool {
         let is_calm = self.ask(|profile| profile.network.failed_replication == 0);
         !is_calm && rng.gen_range(0.0..1.0) < failure_rate
     }
@@ -244,7 +241,7 @@ const RESEND_AFTER: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_secs(3);
 
 /// The delay of a segment on a link with this loss. TCP doubles its timeout with each retransmission.
-pub(super) fn retransmission_delay(rng: &mut GlobalRng, loss_permille: u32) -> Duration {
+pub(super) fn retransmission_delay(rng: &mut Stream, loss_permille: u32) -> Duration {
     let (mut delay, mut timeout) = (Duration::ZERO, RESEND_AFTER);
     while timeout < RESEND_MAX && happens(rng, loss_permille) {
         delay += timeout;
@@ -253,6 +250,6 @@ pub(super) fn retransmission_delay(rng: &mut GlobalRng, loss_permille: u32) -> D
     delay
 }
 
-fn happens(rng: &mut GlobalRng, permille: u32) -> bool {
+fn happens(rng: &mut Stream, permille: u32) -> bool {
     permille > 0 && rng.gen_range(0..1_000) < permille
 }

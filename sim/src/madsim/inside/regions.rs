@@ -292,7 +292,7 @@ impl Stage<'_> {
             self.figure(&format!("Cypher, eventual in {from:?}"), local, 0..5)?;
             self.figure("  its age", oldest, way..8 * way + 300)?;
             self.figure("  strong, six hops, after a write", hops, way..3 * way + SLACK)?;
-            let (mut quiet, mut first) = (Vec::new(), Vec::new());
+            let (mut quiet, mut first) = (Vec::new(), Duration::ZERO);
             for _ in 0..3 {
                 sleep(Duration::from_secs(2)).await;
                 for _ in 0..21 {
@@ -300,16 +300,13 @@ impl Stage<'_> {
                     quiet.push(self.cypher(from, HOPS, strong).await?.0);
                 }
                 self.write_cypher(TRANSFER).await?;
-                first.push(self.cypher(from, HOPS, strong).await?.0);
+                first = first.max(self.cypher(from, HOPS, strong).await?.0);
             }
-            // A single read may wait for another reader's round.
-            let [quiet, first] = [quiet, first].map(|mut took| {
-                took.sort_unstable();
-                took[took.len() / 2]
-            });
-            // One round trip while a fence stands, and two without.
-            self.figure("  strong, six hops, quiet graph: median", quiet, way..2 * way + SLACK)?;
-            self.figure("  strong, six hops, after its first write: median", first, way..3 * way + SLACK)?;
+            // Every five seconds the oracle reserves timestamps. That entry lifts the fence, and one or two reads go without.
+            quiet.sort_unstable();
+            self.figure("  strong, quiet graph: 85 in 100", quiet[quiet.len() * 85 / 100], way..way + SLACK)?;
+            self.figure("  the longest of them", quiet[quiet.len() - 1], way..2 * way + SLACK)?;
+            self.figure("  after its first write", first, way..3 * way + SLACK)?;
         }
         Ok(())
     }

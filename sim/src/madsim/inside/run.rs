@@ -20,18 +20,19 @@ use super::{
     disk::Disks,
     false_alarms::FalseAlarms,
     host::{Ears, World},
+    load::Load,
     overseer::Overseer,
     profile::{Conditions, Profile},
     scenario::{OBSERVER, Report, Run, scenario},
-    upgrade,
+    stream::Stream,
     wire::Wires,
     work_limit::{self, LIVELOCK},
 };
 use crate::{
     check::{Check, Violation},
-    choice::{Chooser, Recorded, Recorder, Schedule, Seeded, Source},
+    choice::{Chooser, Keyed, Recorded, Recorder, Schedule, Source},
     madsim::outcome::{Failure, Outcome},
-    profile::Setup,
+    profile::{Scale, Setup},
 };
 
 /// A run that takes longer than this, in simulated time, hangs.
@@ -109,24 +110,21 @@ fn cpu_seconds() -> f64 {
 
 fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Outcome, Report) {
     let Settings { seed, setup, transactions, regions, schedule, history } = settings;
+    Stream::seed_all(seed);
+    // The first call asks pthread for the stack's size, which madsim refuses. Every statement would then map a new stack.
+    stacker::remaining_stack();
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
-        None => Box::new(Seeded::new(seed)),
+        None => Box::new(Keyed::new(seed)),
     };
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);
-    let mut profile = Profile::draw(&mut choices, setup);
-    if nodes.only_one {
-        profile.shared.hosts = 1;
-    }
-    if nodes.to_be_upgraded {
-        profile.first_level = upgrade::draw_level(&mut choices);
-    }
-    let profile = if transactions { profile.with_transactions(&mut choices) } else { profile };
+    let profile = Profile::draw(&mut choices, setup, nodes, transactions);
     let profile = if regions { Profile::of_regions() } else { profile };
     let profile = nodes.trial.map_or(profile, Profile::of_trial);
     let profile = nodes.scaling.map_or(profile, Profile::of_scaling);
-    work_limit::multiply(nodes.scaling.map_or(1, u64::from));
+    let is_long = profile.swarm.rounds == 0 || setup.scale == Scale::Benchmark;
+    work_limit::multiply(if is_long { 10 } else { 1 } * nodes.scaling.map_or(1, u64::from));
     let _bounds = kotoba_db_cluster::bounds::shrink(profile.bounds);
     let (dice, conditions) = (Dice::new(choices), Conditions::new(profile.shared.clone()));
     let ears = Ears::default();
@@ -138,6 +136,9 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
         conditions: conditions.clone(),
         dice: dice.clone(),
         false_alarms: false_alarms.clone(),
+        entropy: Stream::named("entropy"),
+        job_times: Stream::named("job times"),
+        replication_failures: Stream::named("replication failures"),
     });
     kotoba_db_cluster::runtime::install(Arc::<World>::clone(&world));
     kotoba_db_cluster::watcher::install(world);
@@ -151,7 +152,8 @@ fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Ou
     let scenario = {
         let (watchers, elapsed) = ((ears.clone(), overseer.clone()), Arc::clone(&elapsed));
         async move {
-            let run = Run { profile, conditions, dice, false_alarms, certificates, history };
+            let run =
+                Run { profile, conditions, dice, load: Load::new(), false_alarms, certificates, history };
             let report = scenario(handle, run, watchers).await;
             *elapsed.lock().unwrap_or_else(PoisonError::into_inner) = TimeHandle::current().elapsed();
             report

@@ -21,15 +21,17 @@ use super::{
     dice::Dice,
     disk::Disks,
     drills::Drills,
-    false_alarms::FalseAlarms,
+    false_alarms::{self, FalseAlarms},
     faults::Chaos,
     host::Ears,
+    load::Load,
     operator::Operator,
     overseer::Overseer,
     profile::{Conditions, Profile},
     regions,
     registers::Ask,
     scaling,
+    swarm::Feature,
     transactions::Workload,
     upgrade,
     verdict::{self, Judged},
@@ -38,22 +40,30 @@ use super::{
 use crate::{
     atlas,
     check::{Check, Violation, liveness},
+    choice::{Chooser, Topic},
+    history::nanos,
     madsim::outcome::Failure,
     profile,
 };
 
 /// The number of the client that only looks.
 pub(super) const OBSERVER: u8 = 200;
-/// How long clients go on when everything is healed.
-const AFTERMATH: Duration = Duration::from_secs(5);
-/// How often it is looked at.
-const GLANCE: Duration = Duration::from_millis(200);
+/// How soon a healthy cluster must answer a client.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(50);
+/// No new cluster serves sooner, and asking is costly.
+const FIRST_ELECTIONS: Duration = Duration::from_millis(500);
+/// A fault strikes within this time of its burst's beginning.
+const STRIKE_WITHIN: Duration = Duration::from_millis(60);
+/// Rounds in which an upgraded cluster may raise its feature level.
+const UPGRADE_ROUNDS_MAX: u32 = 12;
 
 /// What a run is made of.
 pub(super) struct Run {
     pub(super) profile: Profile,
     pub(super) conditions: Conditions,
     pub(super) dice: Dice,
+    pub(super) load: Load,
     pub(super) false_alarms: FalseAlarms,
     pub(super) certificates: Certificates,
     /// A file for what clients asked and were told.
@@ -68,7 +78,7 @@ pub(super) struct Report {
     pub(super) situations: BTreeMap<&'static str, u64>,
 }
 
-/// Plays a run: faults, a core that must get by alone, everything healed, and the verdict.
+/// Plays a run: rounds of operations and faults, then everything healed, and the verdict.
 pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, Overseer)) -> Report {
     tracing::info!(target: "kotoba_sim", "{:?}", run.profile);
     let is_halted = Arc::new(|node| simulator::<Disks>().has_halted(node));
@@ -118,7 +128,7 @@ pub(super) async fn scenario(handle: Handle, run: Run, (ears, overseer): (Ears, 
 
 async fn first_violation(overseer: &Overseer) -> Failure {
     loop {
-        sleep(GLANCE).await;
+        sleep(POLL).await;
         if let Some(failure) = overseer.failure() {
             return failure;
         }
@@ -153,16 +163,19 @@ struct Stage {
 
 impl Stage {
     async fn play(self) -> Result<(Book, Judged), Failure> {
-        let Run { profile, dice, certificates, .. } = &self.run;
+        let Run { profile, dice, load, certificates, .. } = &self.run;
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
-        if super::cluster::has_small_storage(profile) && profile.first_level == FeatureLevel::CURRENT {
+        let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
+        if profile.swarm.has(Feature::StorageDrills)
+            && super::cluster::has_small_storage(profile)
+            && !is_upgraded
+        {
             let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
             let drills = Drills { cluster, overseer, dice: dice.clone(), client: client.clone() };
             observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
         }
-        // Before the transactions: their first reader is to meet writes while the feature level reaches the partitions.
-        let clients = Clients::start(&self.cluster, profile, &registers, certificates, dice);
+        let clients = Clients::start(&self.cluster, profile, &registers, certificates, (dice, load));
         let mut workload = match profile.transactions {
             true => Some(Workload::start(&self.cluster, &self.overseer, &self.run).await?),
             false => None,
@@ -182,26 +195,26 @@ impl Stage {
                 .chain(workload.iter().flat_map(Workload::machines))
                 .collect(),
         };
-        let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
         if is_upgraded {
-            upgrade::begin(&self.cluster, dice, profile.shared.chaos);
+            upgrade::begin(&self.cluster, dice, 3 * profile.shared.election);
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
-        let falsified = self.run.false_alarms.during(chaos.run()).await;
-        workload.iter().for_each(Workload::end_faults);
-        self.cluster.count([("measurements-falsified", falsified)].into());
-        if upgrade::has_risen(&self.cluster) {
-            self.cluster.note("levels-raised-among-faults", "");
+        self.run_rounds(&chaos, workload.as_ref()).await;
+        if profile.swarm.has(Feature::BareQuorum) {
+            self.run_core(&clients, workload.as_ref()).await?;
         }
-        self.run_core(&clients, workload.as_ref()).await?;
         let client = self.heal(&observer, client, &clients).await?;
         operator.restore(&self.cluster).await?;
+        // Operations that the faults have held up meet new leaders and cold caches.
+        load.drain(ANSWER_TIMEOUT).await;
+        load.close();
         let (registers, book) = clients.stop().await;
         if let Some(workload) = &mut workload {
             workload.stop().await;
         }
         self.export(&book);
         let cluster = Arc::clone(&self.cluster);
+        cluster.tell("verdict", "");
         let disks_lost = self.cluster.has_lost_disks();
         let judging = observer.spawn(async move {
             if is_upgraded {
@@ -223,16 +236,82 @@ impl Stage {
         let name = Some("beginning".to_owned());
         let options = ClientOptions { client_id: name, ..clients::options(&self.run.profile) };
         let addresses = self.cluster.nodes().iter().map(|node| node.address.to_string()).collect();
+        let has_registers = self.run.profile.swarm.has(Feature::Registers);
         let opening = observer.spawn(async move {
             let client = Client::connect(addresses, options).await;
             let client = client.expect("addresses and certificates are good");
+            sleep(FIRST_ELECTIONS).await;
             verdict::serves(&client).await?;
+            if !has_registers {
+                return Ok((Vec::new(), client));
+            }
             let registers = clients::create_registers(&client).await.map_err(|error| {
                 Failure::from(Violation::new(Check::Liveness, format!("before there were faults: {error}")))
             })?;
             Ok((registers, client))
         });
         opening.await.expect("nobody kills the observer")
+    }
+
+    /// Each round is a burst of operations and a fault. Slow operations and faults last into later rounds.
+    async fn run_rounds(&self, chaos: &Chaos, workload: Option<&Workload>) {
+        let (Run { profile, false_alarms, .. }, cluster) = (&self.run, &self.cluster);
+        chaos.begin();
+        if profile.swarm.has(Feature::FalseAlarms) {
+            false_alarms.begin();
+            sleep(false_alarms::EPOCH / 2).await;
+        }
+        if profile.first_level < FeatureLevel::CURRENT {
+            // The level rises only when all nodes meet, so these faults are short.
+            for _ in (0..UPGRADE_ROUNDS_MAX).take_while(|_| !upgrade::has_risen(cluster)) {
+                self.run_round(chaos, workload).await;
+                cluster.mend();
+                for _ in 0..10 {
+                    self.run.load.sustain();
+                    sleep(POLL).await;
+                }
+            }
+            if upgrade::has_risen(cluster) {
+                cluster.note("levels-raised-among-faults", "");
+            }
+        }
+        for _ in 0..profile.swarm.rounds {
+            self.run_round(chaos, workload).await;
+        }
+        if let Some(workload) = workload {
+            workload.end_faults().await;
+        }
+        self.run.conditions.ask(profile::Profile::calm_down);
+        cluster.end_faults().await;
+        cluster.count([("measurements-falsified", false_alarms.end())].into());
+    }
+
+    async fn run_round(&self, chaos: &Chaos, workload: Option<&Workload>) {
+        let Run { profile, dice, load, .. } = &self.run;
+        let up_to = |longest| Duration::from_nanos(dice.below(Topic::FaultTime, 1, nanos(longest)));
+        self.cluster.tell("round", "");
+        let is_quiet = match workload {
+            Some(workload) => workload.read_quiet_graph().await,
+            None => false,
+        };
+        // The fault then meets fenced or hibernating groups, and the operations meet their new leaders.
+        if dice.below(Topic::FaultTime, 1, if is_quiet { 2 } else { 12 }) == 1 {
+            chaos.strike_next();
+            sleep(up_to(4 * profile.shared.election)).await;
+        }
+        let is_aimed = workload.is_some_and(Workload::begin_round);
+        load.add(profile.swarm.operations_per_round);
+        sleep(up_to(STRIKE_WITHIN)).await;
+        if is_aimed {
+            dice.with(Chooser::next_turn_of_faults);
+        } else {
+            chaos.strike_next();
+        }
+        load.drain(10 * profile.shared.election).await;
+        // Without a pause, the next fault may come before this one has had an effect.
+        if dice.below(Topic::FaultTime, 1, 4) == 1 {
+            sleep(up_to(3 * profile.shared.election)).await;
+        }
     }
 
     /// Only machines that hold a quorum of every group live on, undisturbed; they must serve.
@@ -249,11 +328,7 @@ impl Stage {
         let inside = cluster.nodes().iter().filter(|node| core.contains(&node.id));
         let numbers: Vec<_> = inside.map(|node| node.number).collect();
         cluster.tell("core", &format!("{numbers:?}"));
-        self.run.conditions.ask(profile::Profile::calm_down);
         cluster.leave_only(&core);
-        cluster.mend();
-        // What was about to be mended by itself is mended twice; what was about to break is not yet.
-        sleep(AFTERMATH).await;
         cluster.mend();
         clients.insist();
         workload.into_iter().for_each(Workload::insist);
@@ -274,7 +349,8 @@ impl Stage {
                 clients.liveness().check(clients.groups(), &core, replicas)?;
                 return Ok(commits()?);
             }
-            sleep(GLANCE).await;
+            self.run.load.sustain();
+            sleep(POLL).await;
         }
         Ok(())
     }
@@ -288,17 +364,18 @@ impl Stage {
     ) -> Result<Client, Failure> {
         self.cluster.tell("healed", "everything");
         self.cluster.heal();
-        sleep(AFTERMATH).await;
-        self.cluster.heal();
-        let answered = clients.answered();
         let healing = observer.spawn(async move { verdict::serves(&client).await.map(|()| client) });
         let client = healing.await.expect("nobody kills the observer")?;
-        sleep(AFTERMATH).await;
-        if clients.answered() > answered {
-            return Ok(client);
+        let (answered, end) = (clients.answered(), TimeHandle::current().elapsed() + ANSWER_TIMEOUT);
+        while !clients.registers.is_empty() && clients.answered() == answered {
+            if TimeHandle::current().elapsed() >= end {
+                let what = format!("no client was answered within {ANSWER_TIMEOUT:?} of a healthy cluster");
+                return Err(Violation::new(Check::Liveness, what).into());
+            }
+            self.run.load.sustain();
+            sleep(POLL).await;
         }
-        let what = format!("no client was answered within {AFTERMATH:?} of a healthy cluster");
-        Err(Violation::new(Check::Liveness, what).into())
+        Ok(client)
     }
 
     /// Writes down what clients asked and were told, where somebody wants that.

@@ -16,7 +16,6 @@ use crate::{
 const RAISED: &str = "levels-raised";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
-const MENDED_AFTER: Duration = Duration::from_millis(500);
 
 /// The level that a cluster begins with. Every other time it is that of release 0.1.
 pub(super) fn draw_level(choices: &mut Chooser) -> FeatureLevel {
@@ -25,14 +24,13 @@ pub(super) fn draw_level(choices: &mut Chooser) -> FeatureLevel {
     FeatureLevel::common(u32::try_from(choices.one_of(Topic::Profile, 2, &levels)).expect("a small number"))
 }
 
-/// Upgrades every node at some time in the first third of the faults. In the second one they are mended soon, or all nodes
-/// would hardly ever meet.
-pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, faults: Duration) {
+/// Upgrades every node at some time within `period`.
+pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, period: Duration) {
     for machine in cluster.nodes() {
-        let wait = Duration::from_nanos(dice.below(Topic::Members, machine.number.into(), nanos(faults / 3)));
+        let wait = Duration::from_nanos(dice.below(Topic::Members, machine.number.into(), nanos(period)));
         let (cluster, machine) = (Arc::clone(cluster), machine.clone());
         madsim::task::spawn(async move {
-            sleep(wait).await;
+            cluster.outlast(wait).await;
             cluster.upgrade(&machine);
             // One that is down is started by whoever ended it.
             cluster.resume(&machine);
@@ -42,14 +40,6 @@ pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, faults: Duration) {
             }
         });
     }
-    let cluster = Arc::clone(cluster);
-    madsim::task::spawn(async move {
-        sleep(faults / 3).await;
-        for _ in 0..nanos(faults / 3) / nanos(MENDED_AFTER) {
-            cluster.mend();
-            sleep(MENDED_AFTER).await;
-        }
-    });
 }
 
 /// Takes note when the level has risen. For the observer's machine.

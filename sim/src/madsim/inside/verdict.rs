@@ -25,7 +25,7 @@ use crate::{
 
 /// How long the cluster may take to serve, and its members to hold the same, once all is healed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(200);
+const POLL: Duration = Duration::from_millis(100);
 
 fn failure(check: Check, message: impl Into<String>) -> Failure {
     Violation::new(check, message).into()

@@ -30,6 +30,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::{
     profile::{Conditions, retransmission_delay},
     regions::Region,
+    stream::Stream,
 };
 
 /// Bytes on their way in one direction of a connection, at most.
@@ -74,7 +75,7 @@ pub(super) struct Wires(Arc<Inner>);
 
 struct Inner {
     state: Mutex<State>,
-    rng: GlobalRng,
+    rng: Stream,
     time: TimeHandle,
 }
 
@@ -145,8 +146,8 @@ impl Pipe {
 }
 
 impl Simulator for Wires {
-    fn new(rng: &GlobalRng, time: &TimeHandle, _: &Config) -> Self {
-        Self(Arc::new(Inner { state: Mutex::default(), rng: rng.clone(), time: time.clone() }))
+    fn new(_: &GlobalRng, time: &TimeHandle, _: &Config) -> Self {
+        Self(Arc::new(Inner { state: Mutex::default(), rng: Stream::named("network"), time: time.clone() }))
     }
 }
 

@@ -9,9 +9,9 @@ use madsim::time::TimeHandle;
 
 /// What the panic that ends the run begins with.
 pub(super) const LIVELOCK: &str = "livelock";
-/// A busy seed needs about a twentieth of the first, and a hundredth of the second.
+/// A busy seed needs less than a tenth of each.
 const PER_SECOND_MAX: u64 = 300_000;
-const PER_RUN_MAX: u64 = 30_000_000;
+const PER_RUN_MAX: u64 = 3_000_000;
 
 struct Work {
     total: u64,
@@ -25,7 +25,7 @@ struct Work {
 /// One process runs one seed.
 static WORK: Mutex<Work> = Mutex::new(Work { total: 0, second: 0, in_second: 0, peak: 0, factor: 1 });
 
-/// Raises the limits, for a large cluster.
+/// Raises the limits, for a long run or a large cluster.
 pub(super) fn multiply(factor: u64) {
     WORK.lock().unwrap_or_else(PoisonError::into_inner).factor = factor;
 }

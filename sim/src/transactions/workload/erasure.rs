@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use kotoba_db_cluster::{
     graph::{
-        Block, Cid,
+        Block, Cid, Properties,
         history::HistoryEntry,
         mvcc::{HistoryQuery, ReadOp, VersionChange},
+        read::{self, Detail, Page},
         transaction::RowKey,
     },
     txn::{Outcome, Timestamp},
@@ -59,6 +60,53 @@ pub(super) async fn run(operator: &Client) {
         sim.with(|world| world.require(check_versions(node, after, &versions)));
     }
     retention::audit_replicas(operator).await;
+    check_collateral(operator).await;
+}
+
+/// In a quiet cluster, erasing a node's past changes nothing in the present, and erasing the node removes only it and its edges.
+async fn check_collateral(operator: &Client) {
+    for keeps_current in [true, true, false] {
+        operator.next_turn();
+        let node = operator.node();
+        let mut expected = present(operator, node);
+        if erase(operator, node, keeps_current).await.is_some() && !keeps_current {
+            expected.retain(|cid, (detail, _)| match detail {
+                Detail::Edge(ends) => ends.source != node,
+                Detail::Node { .. } => *cid != node,
+            });
+        }
+        settle(&operator.sim).await;
+        let found = present(operator, node);
+        let verdict = || {
+            ensure!(
+                found == expected,
+                Invariant,
+                "erasing {node}, with {keeps_current}, left {found:?} of {expected:?}"
+            );
+            Ok(())
+        };
+        operator.sim.with(|world| world.require(verdict()));
+    }
+}
+
+/// The living entities in a node's partition.
+fn present(client: &Client, node: Cid) -> BTreeMap<Cid, (Detail, Properties)> {
+    let partition = client.partition_of(node);
+    client.sim.with(|world| {
+        let partition = &world.partitions[partition];
+        let replica = &partition.replicas[partition.leader.replica];
+        let (mut page, mut entities) = (Page::first(1_000), BTreeMap::new());
+        loop {
+            let found = intact(read::living_of_kind(&replica.store, replica.group, None, &page));
+            entities.extend(
+                found.items.into_iter().map(|entity| (entity.cid, (entity.detail, entity.properties))),
+            );
+            page.after = found.resume;
+            if page.after.is_none() {
+                return entities;
+            }
+        }
+    })
 }
 
 /// Updates two nodes at a time, so that most commits take locks.

@@ -11,10 +11,10 @@ pub fn now() -> Instant {
     host().clock()
 }
 
-/// The same in every run: nothing may be decided by it.
+/// What the node's wall clock shows.
 pub fn time_of_day() -> Duration {
     const DAYS: u64 = 20_000;
-    Duration::from_secs(DAYS * 24 * 60 * 60)
+    Duration::from_secs(DAYS * 24 * 60 * 60) + host().wall_time()
 }
 
 /// When the runtime reaches a time of the node's clock.

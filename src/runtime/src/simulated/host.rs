@@ -9,7 +9,7 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -24,6 +24,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// What the node's own monotonic clock shows. Never goes back.
     fn clock(&self) -> Instant;
+
+    /// How far the node's wall clock has advanced since the run began. By default it stands still.
+    fn wall_time(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// When, by the runtime's clock, the node's own clock will show `time`, as far as that is known.
     fn wake_at(&self, time: Instant) -> Instant;

@@ -85,7 +85,7 @@ async fn answer(
     let leading = || hint.leads().then(|| hint.term());
     let term = leading()?;
     if oracle.as_ref().is_none_or(|(of, _)| *of != term) {
-        *oracle = Some((term, Oracle::new(Index::ZERO, bound!(SHARE, 8))));
+        *oracle = Some((term, Oracle::new(Index::ZERO, bound!(SHARE, 100_000))));
     }
     let (_, oracle) = oracle.as_mut()?;
     waiters.for_each(|waiter| oracle.ask(waiter));

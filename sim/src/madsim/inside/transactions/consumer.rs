@@ -46,7 +46,7 @@ pub(super) async fn run(worker: Worker) {
                 .journal()
                 .fail(Check::Assertion, format!("a consumer of the feed failed: {error}"));
         }
-        sleep(Duration::from_millis(500 + consumer.worker.below(3000))).await;
+        sleep(Duration::from_millis(50 + consumer.worker.below(300))).await;
     }
 }
 
@@ -58,7 +58,7 @@ impl Consumer {
             return Ok(());
         }
         loop {
-            let limit = 1 + self.worker.below(400);
+            let limit = 1 + self.worker.below(40);
             let parameters = [
                 ("cursor", self.cursor.clone()),
                 ("at", at.clone()),

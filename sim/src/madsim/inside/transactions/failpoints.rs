@@ -1,9 +1,10 @@
 //! Delays and faults aimed at the steps of the transaction protocol.
 //!
-//! Each failpoint has its own timer and strikes at the first task after that, so a rare step is hit as often as a common one.
+//! In each run a few failpoints are slow. Besides, a hold or a fault is drawn when the first task of a round reaches a failpoint, so
+//! a rare step is hit as often as a common one. Some holds end when another task reaches a certain step, which lines up the two.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::pending,
     sync::{Arc, Mutex},
     time::Duration,
@@ -15,25 +16,25 @@ use kotoba_db_cluster::{
     runtime::Waiting,
 };
 use madsim::{
-    plugin::{node, simulator},
+    plugin::node,
     task::NodeId,
-    time::sleep,
+    time::{sleep, timeout},
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::watch;
 
 use super::{
     super::{
         clients::now,
         cluster::Cluster,
         dice::Dice,
-        disk::End,
         overseer::Overseer,
         profile::{Conditions, Profile},
         scenario::Run,
-        wire::Wires,
+        swarm::{Feature, Picker},
         work_limit,
     },
     lock,
+    strikes::Striker,
     timestamps::Timestamps,
 };
 use crate::{
@@ -42,7 +43,12 @@ use crate::{
 };
 
 /// Keeps these choices apart from those about machines.
-const CHOOSER: u32 = 1000;
+pub(super) const CHOOSER: u32 = 1000;
+/// A failpoint is rare until the run has reached it so often.
+const RARE_ARRIVALS: u32 = 10;
+/// About how many different failpoints a round reaches.
+const FAILPOINTS_PER_ROUND: u64 = 18;
+const DELAY_MAX: Duration = Duration::from_millis(60);
 
 /// What happens at failpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,118 +56,125 @@ pub(super) enum Injection {
     Nothing,
     /// Short delays, which let transactions overtake each other.
     Delays,
-    /// Those, and faults.
+    /// The same at every failpoint.
+    Jitter,
+    /// Those, long holds, and faults.
     Faults,
     /// Coordinators stop for good in the middle of a commit.
     AbandonCommits,
     /// No transaction's entry reaches this partition.
     DropProposals(GroupId),
-    /// Tasks wait at one failpoint until this time.
-    Hold(Failpoint, TrueTime),
-    /// From its deciding entry until its deadline, a coordinator gets no response from that partition.
-    LoseDecisions,
-    /// Every task at this failpoint waits until its node begins the step again, as it does in a later term.
-    HoldAcrossTerms(Step),
 }
 
+/// Which tasks wait at a failpoint, beside the one that began the hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
-    /// The task stands still, for up to longer than its deadline.
-    Stall,
-    CrashNode,
-    CrashLeader,
-    /// The leader is cut off from its peers, and goes on serving clients.
-    DeposeLeader,
-    /// The same, and its successor applies late.
-    LaggingSuccessor,
-    /// No node reaches another until deadlines have passed. Clients stay connected.
-    Outage,
+enum Scope {
+    NoOther,
+    Group(GroupId),
+    All,
 }
 
-impl Fault {
-    const WEIGHTED: [Self; 10] = {
-        use Fault::{CrashLeader, CrashNode, DeposeLeader, LaggingSuccessor, Outage, Stall};
-        [
-            Stall,
-            Stall,
-            CrashNode,
-            CrashNode,
-            CrashLeader,
-            DeposeLeader,
-            DeposeLeader,
-            LaggingSuccessor,
-            LaggingSuccessor,
-            Outage,
-        ]
-    };
+/// What ends a hold before its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trigger {
+    Nothing,
+    /// Another task reaches a rare failpoint.
+    RareStep,
+    /// The node begins the step again, so that the held result is that of an earlier request.
+    Repetition(NodeId, GroupId, Step),
+}
 
-    const fn situation(self) -> &'static str {
-        match self {
-            Self::Stall => "steps-stalled",
-            Self::CrashNode => "nodes-crashed-at-a-step",
-            Self::CrashLeader => "leaders-crashed-at-a-step",
-            Self::DeposeLeader => "leaders-deposed-at-a-step",
-            Self::LaggingSuccessor => "successors-lagging",
-            Self::Outage => "outages-beyond-a-deadline",
-        }
+struct Hold {
+    failpoint: Failpoint,
+    scope: Scope,
+    until: TrueTime,
+    trigger: Trigger,
+    /// Dropping it releases the tasks.
+    release: watch::Sender<()>,
+}
+
+impl Hold {
+    fn wait(&self) -> Waiting<()> {
+        let (left, mut released) =
+            (Duration::from_nanos(self.until.saturating_sub(now())), self.release.subscribe());
+        Box::pin(async move { drop(timeout(left, released.changed()).await) })
     }
+}
+
+#[derive(Default)]
+struct Schedule {
+    holds: Vec<Hold>,
+    /// How often the run has reached each failpoint, and whether that is a slow one.
+    arrivals: BTreeMap<Failpoint, (u32, bool)>,
+    /// The failpoints that this round has reached.
+    reached: BTreeSet<Failpoint>,
+    /// A fault strikes at the first new failpoint after so many.
+    strike_after: Option<usize>,
 }
 
 pub(super) struct Failpoints {
     pub(super) timestamps: Mutex<Timestamps>,
     injection: Mutex<Injection>,
-    /// When the faults began, and when each failpoint strikes next.
-    due: Mutex<(TrueTime, BTreeMap<Failpoint, TrueTime>)>,
-    /// Until when each node gets no response from each partition.
-    muted: Mutex<BTreeMap<(NodeId, GroupId), TrueTime>>,
-    /// Dropping one releases a task.
-    held: Mutex<BTreeMap<(NodeId, GroupId), oneshot::Sender<()>>>,
-    /// The longest time between two faults of one failpoint. Zero: there are none.
-    period: TrueTime,
-    delays_permille: u32,
+    schedule: Mutex<Schedule>,
+    holds_permille: u32,
     memory_errors_permille: u32,
-    /// A task of the victim cannot carry out its own crash.
-    strikes: mpsc::UnboundedSender<(Fault, NodeId)>,
+    striker: Arc<Striker>,
     cluster: Arc<Cluster>,
-    overseer: Overseer,
-    pub(super) conditions: Conditions,
+    conditions: Conditions,
     profile: Profile,
     dice: Dice,
 }
 
+fn pause(duration: Duration) -> Waiting<()> {
+    Box::pin(async move {
+        if !duration.is_zero() {
+            sleep(duration).await;
+        }
+    })
+}
+
 impl Failpoints {
     pub(super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Arc<Self> {
-        let pick = |list: &[u32]| run.dice.with(|choices| choices.one_of(Topic::Profile, CHOOSER, list));
-        let (strikes, mut struck) = mpsc::unbounded_channel();
-        let failpoints = Arc::new(Self {
+        let pick = |name, list: &[u32]| run.dice.with(|choices| Picker(choices).pick(name, list));
+        Arc::new(Self {
             timestamps: Mutex::default(),
             injection: Mutex::new(Injection::Delays),
-            due: Mutex::default(),
-            muted: Mutex::default(),
-            held: Mutex::default(),
-            period: nanos(Duration::from_secs(pick(&[0, 25, 25, 50, 50, 100]).into())),
-            delays_permille: pick(&[0, 20, 50, 100]),
-            memory_errors_permille: pick(&[0, 0, 20]),
-            strikes,
+            schedule: Mutex::default(),
+            holds_permille: pick("holds", &[0, 30, 30, 60]),
+            memory_errors_permille: pick("memory errors", &[0, 0, 0, 0, 20]),
+            striker: Striker::start(cluster, overseer, run),
             cluster: Arc::clone(cluster),
-            overseer: overseer.clone(),
             conditions: run.conditions.clone(),
             profile: run.profile.clone(),
             dice: run.dice.clone(),
-        });
-        let striker = Arc::clone(&failpoints);
-        madsim::task::spawn(async move {
-            while let Some((fault, victim)) = struck.recv().await {
-                madsim::task::spawn(Arc::clone(&striker).strike(fault, victim));
-            }
-        });
-        failpoints
+        })
     }
 
     pub(super) fn inject(&self, injection: Injection) {
         *lock(&self.injection) = injection;
-        lock(&self.held).clear();
-        *lock(&self.due) = (now(), BTreeMap::new());
+        lock(&self.schedule).holds.clear();
+    }
+
+    /// Returns whether the round's fault is aimed at a step.
+    pub(super) fn begin_round(&self) -> bool {
+        let strike_after = (self.below(3) == 1).then(|| self.below(FAILPOINTS_PER_ROUND) as usize);
+        let mut schedule = lock(&self.schedule);
+        (schedule.strike_after, schedule.reached) = (strike_after, BTreeSet::new());
+        // Readers then arrive while entries are in the log, and not applied.
+        if self.below(4) == 1 {
+            let (until, hits_all) = (now() + nanos(self.up_to(3 * DELAY_MAX)), self.below(2) == 1);
+            let nodes = self.cluster.nodes().iter().filter(|_| hits_all || self.below(2) == 1);
+            nodes.for_each(|node| self.conditions.stall_applier(node.id, until));
+        }
+        strike_after.is_some()
+    }
+
+    /// Waits until no task is held.
+    pub(super) async fn outlast_holds(&self) {
+        let waits: Vec<_> = lock(&self.schedule).holds.iter().map(Hold::wait).collect();
+        for wait in waits {
+            wait.await;
+        }
     }
 
     fn below(&self, bound: u64) -> u64 {
@@ -176,83 +189,84 @@ impl Failpoints {
         self.dice.with(|choices| choices.chance(Topic::Tardy, CHOOSER, permille))
     }
 
-    fn is_due(&self, failpoint: Failpoint) -> bool {
-        let (began, due) = &mut *lock(&self.due);
-        let wait = || self.period - self.below(self.period);
-        let due = due.entry(failpoint).or_insert_with(|| *began + wait());
-        let is_due = self.period > 0 && *due <= now();
-        if is_due {
-            *due = now() + wait();
-        }
-        is_due
+    /// Some holds outlast a lock's timeout, an election or the deadline.
+    fn draw_hold(&self, failpoint: Failpoint, group: GroupId) -> Hold {
+        let (election, deadline) = (self.profile.shared.election, self.profile.request_timeout);
+        let trigger = match (self.below(3), failpoint) {
+            (1, _) => Trigger::RareStep,
+            (2, Failpoint::After(step)) => Trigger::Repetition(node(), group, step),
+            _ => Trigger::Nothing,
+        };
+        let (least, scope) = match trigger {
+            Trigger::Repetition(..) => (election * 5, Scope::NoOther),
+            Trigger::Nothing | Trigger::RareStep => (
+                [DELAY_MAX, election * 2, election * 2, deadline][self.below(4) as usize],
+                [Scope::NoOther, Scope::NoOther, Scope::Group(group), Scope::All][self.below(4) as usize],
+            ),
+        };
+        let length = least + self.up_to(least / 3);
+        let what = format!(
+            "n{} {failpoint:?} in {group} for {length:?} or until {trigger:?}, with {scope:?}",
+            node()
+        );
+        self.cluster.note("steps-stalled", &what);
+        Hold { failpoint, scope, until: now() + nanos(length), trigger, release: watch::Sender::new(()) }
     }
 
-    /// Starts a fault. Returns how long the task at the failpoint is held.
-    fn aim(&self, failpoint: Failpoint, group: GroupId) -> Duration {
-        let fault = Fault::WEIGHTED[self.below(Fault::WEIGHTED.len() as u64) as usize];
-        let leader =
-            self.overseer.leaders().into_iter().find_map(|(led, leader)| leader.filter(|_| led == group));
-        let victim =
-            leader.filter(|_| !matches!(fault, Fault::Stall | Fault::CrashNode)).unwrap_or_else(node);
-        self.cluster
-            .note(fault.situation(), &format!("n{victim}, when n{} is {failpoint:?} in {group}", node()));
-        self.strikes.send((fault, victim)).expect("the receiver lives as long as the run");
-        match fault {
-            Fault::Stall => self.up_to(self.profile.request_timeout * 3 / 2),
-            // The step races with the fault, or goes on under the next leader.
-            _ if self.below(2) == 0 => Duration::ZERO,
-            _ => self.up_to(self.profile.shared.election * 4),
-        }
+    /// Counts an arrival. Returns whether the failpoint is rare, and how long this task is delayed there.
+    fn arrive(&self, failpoint: Failpoint) -> (bool, Duration) {
+        let (Failpoint::Before(step) | Failpoint::After(step)) = failpoint;
+        // Only a slow commit spans a change of the schema.
+        let is_in_commit = matches!(step, Step::Prewrite | Step::CommitTimestamp | Step::Validation);
+        let odds = if is_in_commit && self.profile.swarm.has(Feature::Constraints) { 4 } else { 12 };
+        let is_slow = || self.dice.with(|choices| Picker(choices).one_in(&format!("{failpoint:?}"), odds));
+        let arrivals = &mut lock(&self.schedule).arrivals;
+        let (count, is_slow) = arrivals.entry(failpoint).or_insert_with(|| (0, is_slow()));
+        *count += 1;
+        // Few of the most frequent steps are delayed, or the run would be long.
+        let permille = if *is_slow { 40_000 / (*count).max(50) } else { 10 };
+        // At first, every step is rare.
+        let is_rare =
+            *count <= RARE_ARRIVALS && arrivals.values().any(|(count, _)| *count > 5 * RARE_ARRIVALS);
+        (is_rare, if self.chance(permille) { self.up_to(DELAY_MAX) } else { Duration::ZERO })
     }
 
-    async fn strike(self: Arc<Self>, fault: Fault, victim: NodeId) {
-        let (nodes, election) = (self.cluster.nodes(), self.profile.shared.election);
-        let others = || nodes.iter().map(|node| node.id).filter(|node| *node != victim);
-        if fault == Fault::LaggingSuccessor {
-            let until = now() + nanos(election + self.up_to(election * 3));
-            others().for_each(|other| self.conditions.stall_applier(other, until));
+    /// What a task waits for among faults.
+    fn disturb(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
+        let (is_rare, delay) = self.arrive(failpoint);
+        let Schedule { holds, reached, strike_after, .. } = &mut *lock(&self.schedule);
+        holds.retain(|hold| hold.until > now());
+        let is_triggered = |hold: &mut Hold| match (hold.trigger, failpoint) {
+            (Trigger::RareStep, _) => is_rare && self.below(2) == 1,
+            (trigger, Failpoint::Before(step)) => trigger == Trigger::Repetition(node(), group, step),
+            (_, Failpoint::After(_)) => false,
+        };
+        if holds.extract_if(.., is_triggered).count() > 0 {
+            self.cluster.note("steps-lined-up", &format!("n{} {failpoint:?} in {group}", node()));
+            return pause(self.up_to(DELAY_MAX));
         }
-        // About one round of replication.
-        sleep(self.up_to(Duration::from_millis(10))).await;
-        match fault {
-            Fault::Stall => {}
-            Fault::CrashNode | Fault::CrashLeader => {
-                let Some(machine) = nodes.iter().find(|node| node.id == victim && self.cluster.is_up(node))
-                else {
-                    return;
-                };
-                self.cluster.kill(machine, if self.below(3) == 2 { End::PowerLost } else { End::Killed });
-                sleep(self.up_to(election * 2)).await;
-                self.cluster.restart(machine);
-            }
-            Fault::DeposeLeader | Fault::LaggingSuccessor => {
-                // Followers that see their connections close elect a successor before the leader steps down.
-                if self.below(2) == 0 {
-                    others().for_each(|other| _ = simulator::<Wires>().break_between(victim, other));
-                }
-                let links: Vec<_> = others().flat_map(|other| [(victim, other), (other, victim)]).collect();
-                cut(&links, election + self.up_to(election * 3)).await;
-            }
-            Fault::Outage => outage(&self.cluster, self.profile.request_timeout + self.up_to(election)).await,
+        let applies = |hold: &&Hold| {
+            hold.failpoint == failpoint && [Scope::All, Scope::Group(group)].contains(&hold.scope)
+        };
+        if let Some(hold) = holds.iter().find(applies) {
+            return hold.wait();
         }
-    }
-}
-
-/// Cuts all links between nodes for a while.
-pub(super) async fn outage(cluster: &Cluster, duration: Duration) {
-    let nodes = cluster.nodes();
-    let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (from.id, to.id)));
-    let links: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
-    cut(&links, duration).await;
-}
-
-async fn cut(links: &[(NodeId, NodeId)], duration: Duration) {
-    for &(from, to) in links {
-        simulator::<Wires>().cut(from, to);
-    }
-    sleep(duration).await;
-    for &(from, to) in links {
-        simulator::<Wires>().mend(from, to);
+        // A result from one term then arrives in a later one.
+        if let (Failpoint::After(step), Some(until)) = (failpoint, self.striker.unstable_until())
+            && is_rare
+            && self.chance(600)
+        {
+            let (trigger, release) = (Trigger::Repetition(node(), group, step), watch::Sender::new(()));
+            return holds.push_mut(Hold { failpoint, scope: Scope::NoOther, until, trigger, release }).wait();
+        }
+        let is_new = reached.insert(failpoint);
+        if is_new && strike_after.take_if(|count| reached.len() > *count).is_some() {
+            return pause(self.striker.aim(failpoint, group));
+        }
+        if (is_new || is_rare) && self.chance(self.holds_permille * if is_rare { 3 } else { 1 }) {
+            return holds.push_mut(self.draw_hold(failpoint, group)).wait();
+        }
+        pause(delay)
     }
 }
 
@@ -263,48 +277,19 @@ impl Probe for Failpoints {
         if failpoint == Failpoint::Before(Step::LeaderTimestamp) {
             lock(&self.timestamps).leader_asks(node(), group);
         }
-        let pause = match (injection, failpoint) {
-            (Injection::Hold(at, until), _) if at == failpoint => {
-                Duration::from_nanos(until.saturating_sub(now()))
-            }
-            (Injection::LoseDecisions, Failpoint::Before(Step::Commit | Step::OnePhaseCommit)) => {
-                lock(&self.muted)
-                    .entry((node(), group))
-                    .or_insert(now() + nanos(self.profile.request_timeout));
-                Duration::ZERO
-            }
-            (Injection::LoseDecisions, Failpoint::After(Step::Proposal))
-                if lock(&self.muted).get(&(node(), group)) > Some(&now()) =>
-            {
-                return Box::pin(pending());
-            }
-            (Injection::HoldAcrossTerms(held), Failpoint::Before(step)) if step == held => {
-                lock(&self.held).remove(&(node(), group));
-                Duration::ZERO
-            }
-            (Injection::HoldAcrossTerms(held), Failpoint::After(step)) if step == held => {
-                let (release, released) = oneshot::channel();
-                lock(&self.held).insert((node(), group), release);
-                return Box::pin(async { _ = released.await });
-            }
-            (Injection::AbandonCommits, Failpoint::After(Step::Commit)) => return Box::pin(pending()),
+        match (injection, failpoint) {
+            (Injection::AbandonCommits, Failpoint::After(Step::Commit)) => Box::pin(pending()),
             (Injection::AbandonCommits, Failpoint::After(Step::Prewrite)) if self.chance(250) => {
-                return Box::pin(pending());
+                Box::pin(pending())
             }
             (Injection::DropProposals(to), Failpoint::Before(Step::Proposal)) if to == group => {
-                return Box::pin(pending());
+                Box::pin(pending())
             }
-            (Injection::Faults, _) if self.is_due(failpoint) => self.aim(failpoint, group),
-            (Injection::Delays | Injection::Faults, _) if self.chance(self.delays_permille) => {
-                self.up_to(Duration::from_millis(80))
-            }
-            _ => Duration::ZERO,
-        };
-        Box::pin(async move {
-            if !pause.is_zero() {
-                sleep(pause).await;
-            }
-        })
+            (Injection::Delays, _) => pause(self.arrive(failpoint).1),
+            (Injection::Jitter, _) if self.chance(300) => pause(self.up_to(2 * DELAY_MAX)),
+            (Injection::Faults, _) => self.disturb(failpoint, group),
+            _ => pause(Duration::ZERO),
+        }
     }
 
     fn trace(&self, event: Event<'_>) {

@@ -17,6 +17,7 @@ use crate::{
         graph::Id,
         history::{Action, Ending, History, Observation, Operation, Position, Promise, Step},
         single::SingleWrite,
+        statement::Write,
     },
 };
 
@@ -66,6 +67,7 @@ pub(super) struct Journal {
     pub(super) operations: Id,
     pub(super) focus: u64,
     pub(super) known: Known,
+    pub(super) last_write: Option<Write>,
     /// When each entity became known.
     pub(super) discovered: BTreeMap<Id, TrueTime>,
     pub(super) calls: Vec<Call>,

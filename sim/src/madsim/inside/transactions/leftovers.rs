@@ -22,7 +22,7 @@ use crate::check::{Check, Verdict, Violation};
 
 /// Time for leaders to remove what is left, and for nodes to hand that to their stores.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(200);
 
 /// The stores of the nodes that run, by the nodes' names.
 #[derive(Clone, Default)]

@@ -1,32 +1,35 @@
 //! Clients that run generated Cypher, single operations and schema changes on one small graph.
 //!
 //! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
-//! [`crate::serial`] replays the result. [`failpoints`] aims faults at the steps of the protocol, and [`drills`] scripts
-//! those that chance seldom lines up. [`consumer`] follows the change feed and reads the past.
+//! [`crate::serial`] replays the result. [`failpoints`] holds tasks at the steps of the protocol, and [`strikes`]
+//! aims faults at them. [`consumer`] follows the change feed and reads the past.
 
 mod consumer;
 mod convert;
-mod drills;
 mod failpoints;
 mod journal;
 pub(super) mod leftovers;
 mod schema;
 mod singles;
+mod strikes;
 mod timestamps;
 mod worker;
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use kotoba_db_cluster::{
     client::{Client, ClientOptions},
+    placement::PartitionId,
     probe,
 };
 use madsim::{
     runtime::NodeHandle,
     task::{JoinHandle, NodeId},
+    time::sleep,
 };
 
 use self::{
@@ -38,19 +41,28 @@ use super::{
     clients::{self, now},
     cluster::Cluster,
     overseer::Overseer,
+    profile::lock_timeout,
     scenario::Run,
+    swarm::Feature,
 };
 use crate::{
     check::{Check, Verdict, Violation},
-    serial::replay,
+    choice::Topic,
+    serial::{history::Action, replay},
 };
 
-/// The workers' numbers, above those of other clients.
-const WORKERS: [u8; 4] = [101, 102, 103, 104];
-/// Operations of each worker before the faults.
-const WARM_UP_OPERATIONS: u32 = 20;
+/// The first worker's number, above those of other clients.
+const FIRST_WORKER: u8 = 101;
+/// Operations of each worker in a round without faults.
+const HEALTHY_OPERATIONS: u32 = 6;
 /// Operations of one worker alone, at the end.
-const SOLO_OPERATIONS: u32 = 8;
+const SOLO_OPERATIONS: u32 = 1;
+/// Commits whose coordinators stop for good.
+const ABANDONED: usize = 6;
+/// Long enough for a commit without faults.
+const IMPATIENCE: Duration = Duration::from_millis(200);
+/// The longest time until a leader begins to clean up, beside the lock timeout.
+const CLEANUP_DELAY: Duration = Duration::from_secs(1);
 /// Transactions that a core must commit.
 const COMMITS_MIN: u64 = 2;
 
@@ -67,7 +79,7 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    /// Runs the workers on a healthy cluster for a while, if it has transactions already, and then among aimed faults.
+    /// Prepares the graph, and starts the workers, which wait for load.
     ///
     /// # Errors
     /// The first violation before the faults.
@@ -80,43 +92,40 @@ impl Workload {
         probe::install(Arc::<Failpoints>::clone(&failpoints));
         let mut workload =
             Self { workers: Vec::new(), tasks: Vec::new(), journal: Arc::default(), failpoints };
-        let mut addresses: Vec<_> = cluster.nodes().iter().map(|node| node.address.to_string()).collect();
-        for number in WORKERS {
-            // Each has another node coordinate.
-            addresses.rotate_left(1);
+        let (profile, swarm, nodes) = (&run.profile, &run.profile.swarm, cluster.nodes());
+        let first = run.dice.below(Topic::Asked, 0, nodes.len() as u64) as usize;
+        for (at, number) in (FIRST_WORKER..FIRST_WORKER + swarm.workers).enumerate() {
+            let mut addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
+            addresses.rotate_left((first + at % swarm.coordinators) % nodes.len());
             let options = ClientOptions {
                 client_id: Some(format!("worker-{number}")),
                 ..clients::options(&run.profile)
             };
             let machine = cluster.client_machine(number, &run.certificates);
-            let client = machine
-                .spawn(Client::connect(addresses.clone(), options))
-                .await
-                .expect("nobody kills a client");
+            let client =
+                machine.spawn(Client::connect(addresses, options)).await.expect("nobody kills a client");
             let client = client.expect("addresses and certificates are good");
             workload.workers.push((machine, Worker::new(number, client, run, &workload.journal)));
         }
-        if run.profile.begins_with_catalogue() {
+        if swarm.has(Feature::Constraints) && profile.begins_with_catalogue() {
             // On the empty graph, creation succeeds.
             workload.spawn(1, |worker| async move {
                 schema::change(&worker, worker.begin_turn().generator.constraint()).await;
             });
             workload.join().await;
         }
-        if run.profile.begins_with_search() {
+        if swarm.has(Feature::Searches) && profile.begins_with_search() {
             workload.spawn(1, |worker| async move { schema::create_vector_indexes(&worker).await });
             workload.join().await;
         }
-        if run.profile.begins_with_transactions() {
-            workload.spawn(WORKERS.len(), |worker| worker.work(WARM_UP_OPERATIONS));
+        if swarm.has(Feature::HealthyRound) && profile.begins_with_transactions() {
+            workload.spawn(swarm.workers.into(), |worker| worker.work_for(HEALTHY_OPERATIONS));
             workload.join().await;
-            workload.replay()?;
-            workload.drill(cluster).await;
             workload.replay()?;
         }
         workload.enter(Phase::Faults, Injection::Faults);
-        workload.spawn(WORKERS.len(), |worker| worker.work(u32::MAX));
-        if run.profile.begins_with_search() {
+        workload.spawn(swarm.workers.into(), |worker| worker.work(run.load.clone()));
+        if swarm.has(Feature::ChangeFeed) && profile.begins_with_search() {
             workload.spawn(1, consumer::run);
         }
         Ok(workload)
@@ -139,16 +148,41 @@ impl Workload {
         self.failpoints.inject(injection);
     }
 
-    fn replay(&self) -> Verdict {
-        replay::check(&lock(&self.journal).history(&lock(&self.failpoints.timestamps))?)
+    fn first(&self) -> &Worker {
+        &self.workers[0].1
+    }
+
+    /// Returns the number of committed writes.
+    fn replay(&self) -> Result<u64, Violation> {
+        let history = lock(&self.journal).history(&lock(&self.failpoints.timestamps))?;
+        replay::check(&history)?;
+        let actions = history.operations.iter().map(|operation| &operation.action);
+        Ok(actions.filter(|action| matches!(action, Action::Commit(_) | Action::Single(..))).count() as u64)
+    }
+
+    /// Begins some rounds with a pause in the writes. Returns whether this is one.
+    pub(super) async fn read_quiet_graph(&self) -> bool {
+        let (machine, worker) = &self.workers[0];
+        let is_quiet =
+            worker.profile.swarm.has(Feature::ReadOnlyRounds) && worker.dice.below(Topic::Fault, 1, 3) > 0;
+        if is_quiet {
+            machine.spawn(worker.clone().read_quiet_graph()).await.expect("nobody kills a client");
+        }
+        is_quiet
+    }
+
+    /// Returns whether the round's fault is aimed at a step.
+    pub(super) fn begin_round(&self) -> bool {
+        self.failpoints.begin_round()
     }
 
     pub(super) fn machines(&self) -> impl Iterator<Item = NodeId> {
         self.workers.iter().map(|(machine, _)| machine.id())
     }
 
-    /// Ends the aimed faults, and slows the workers down.
-    pub(super) fn end_faults(&self) {
+    /// Ends the aimed faults.
+    pub(super) async fn end_faults(&self) {
+        self.failpoints.outlast_holds().await;
         self.enter(Phase::Recovery, Injection::Nothing);
     }
 
@@ -185,16 +219,40 @@ impl Workload {
         cluster: &Cluster,
         observer: &Client,
     ) -> Result<BTreeMap<&'static str, u64>, Violation> {
-        self.abandon_commits(cluster, observer).await?;
+        if self.first().profile.swarm.has(Feature::AbandonedCommits) {
+            self.abandon_commits(cluster, observer).await?;
+        }
+        leftovers::are_removed(observer, cluster, None).await?;
+        self.failpoints.inject(Injection::Nothing);
         self.spawn(1, |worker| async move { schema::settle(&worker).await });
         self.join().await;
         self.enter(Phase::Solo, Injection::Nothing);
         self.spawn(1, |worker| async move {
-            worker.clone().work(SOLO_OPERATIONS).await;
+            worker.clone().work_for(SOLO_OPERATIONS).await;
             worker.audit(&mut worker.begin_turn(), 1).await;
         });
         self.join().await;
-        self.replay()?;
-        Ok(std::mem::take(&mut lock(&self.journal).situations))
+        let commits = self.replay()?;
+        let mut situations = std::mem::take(&mut lock(&self.journal).situations);
+        situations.insert("commits", commits);
+        Ok(situations)
+    }
+
+    /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.
+    async fn abandon_commits(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
+        self.failpoints.inject(Injection::AbandonCommits);
+        self.spawn(ABANDONED, |worker| async move { _ = worker.write_blindly(3, IMPATIENCE).await });
+        self.join().await;
+        let Worker { profile, dice, .. } = self.first();
+        if profile.shared.groups > 1 && dice.below(Topic::Core, 1, 2) > 0 {
+            let group = PartitionId(dice.below(Topic::Core, 1, profile.shared.groups.into()) as u32).group();
+            cluster.note("partitions-unavailable-to-cleanup", &group.to_string());
+            self.failpoints.inject(Injection::DropProposals(group));
+            // Every cleanup that needs it fails, and so does one that began meanwhile.
+            sleep(CLEANUP_DELAY + lock_timeout(profile.bounds) + profile.request_timeout * 5 / 2).await;
+            leftovers::are_removed(observer, cluster, Some(group)).await?;
+        }
+        self.failpoints.inject(Injection::Jitter);
+        Ok(())
     }
 }

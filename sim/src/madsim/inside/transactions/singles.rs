@@ -22,7 +22,7 @@ use crate::{
         generator::Known,
         graph::{Entity, ID, Id, Value, WRITER},
         history::{Ending, Fact, Observation},
-        pattern::Element,
+        pattern::{Element, Selector},
         single::SingleWrite,
     },
 };
@@ -47,16 +47,31 @@ pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
     }
 }
 
+/// Creates nodes with few different values at once. The later ones queue up, and share a batch.
+pub(super) async fn compete(worker: &Worker, turn: &mut Turn) {
+    let (constraint, first) = (turn.generator.constraint(), turn.id);
+    let start = |value| {
+        let (worker, mut turn) = (worker.clone(), worker.begin_turn());
+        let node = turn.generator.constrained_node(constraint, Value::Integer(value));
+        madsim::task::spawn(async move { send(&worker, &turn, SingleWrite::CreateNode(node)).await })
+    };
+    for task in [0, 0, 1, 1, 2, 2, 2, 3, 3, 3].map(|step| start(4 * first + step)) {
+        task.await.expect("nobody kills a client");
+    }
+}
+
 /// Gives a node a relationship, deletes it and creates it again. The relationship must not come back.
 async fn revive(worker: &Worker, node: Entity, cid: String, other: Element) {
     let (own, mut turn) = (Element { id: node.id(), cid }, worker.begin_turn());
     let ends =
         if other.id > 0 && turn.generator.one_in(3) { [own.clone(), other] } else { [other, own.clone()] };
+    let start = Selector::Elements(vec![ends[0].clone()]);
     let link = SingleWrite::CreateRelationship(turn.generator.new_relationship(), ends);
     for write in [link, SingleWrite::DeleteNode(own), SingleWrite::CreateNode(node)] {
         sleep(Duration::from_millis(1)).await;
         send(worker, &worker.begin_turn(), write).await;
     }
+    worker.run(WAIT_TIMEOUT, |generator| generator.read_around(start)).await;
 }
 
 /// Returns the entity's element id if the write succeeds.

@@ -14,7 +14,14 @@ use kotoba_db_cluster::{
 use madsim::time::{sleep, timeout};
 
 use super::{
-    super::{clients::now, dice::Dice, profile::Profile, scenario::Run},
+    super::{
+        clients::now,
+        dice::Dice,
+        load::Load,
+        profile::Profile,
+        scenario::Run,
+        swarm::{Feature, Picker},
+    },
     convert,
     journal::{Call, Journal, Mode, Phase, Request},
     lock, schema, singles,
@@ -36,7 +43,7 @@ pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Operations that share a focus.
 const FOCUS_OPERATIONS: Id = 10;
 /// Operations between two audits, which also refresh the known entities.
-const AUDIT_EVERY: Id = 16;
+const AUDIT_EVERY: Id = 32;
 
 pub(super) type Generator = generator::Generator<Box<dyn FnMut(u64) -> u64 + Send + Sync>>;
 
@@ -46,6 +53,8 @@ pub(super) struct Worker {
     pub(super) client: Client,
     pub(super) dice: Dice,
     pub(super) profile: Profile,
+    /// The seed of the generator's swarm.
+    swarm: u64,
     journal: Arc<Mutex<Journal>>,
 }
 
@@ -56,6 +65,8 @@ pub(super) struct Turn {
     pub(super) generator: Generator,
     patience: Duration,
     steps: Vec<Step>,
+    /// Its own, or else the last that any worker has committed.
+    last_write: Option<Write>,
     /// The entities in its results.
     found: Known,
 }
@@ -76,6 +87,7 @@ impl Worker {
             client,
             dice: run.dice.clone(),
             profile: run.profile.clone(),
+            swarm: run.dice.with(|choices| Picker(choices).below("statements", 1 << 32)),
             journal: Arc::clone(journal),
         }
     }
@@ -104,40 +116,60 @@ impl Worker {
             journal.focus,
             id,
             journal.known.clone(),
-        );
+        )
+        .in_swarm(self.swarm, self.has(Feature::Constraints));
         Turn {
             id,
             begun: now(),
             generator,
             patience: WAIT_TIMEOUT,
             steps: Vec::new(),
+            last_write: journal.last_write.clone(),
             found: Known::default(),
         }
     }
 
-    pub(super) async fn work(self, turns: u32) {
+    fn has(&self, feature: Feature) -> bool {
+        self.profile.swarm.has(feature)
+    }
+
+    /// Runs the operations that the load admits.
+    pub(super) async fn work(self, load: Load) {
+        while load.admit().await {
+            self.take_turn().await;
+        }
+    }
+
+    pub(super) async fn work_for(self, turns: u32) {
         for _ in 0..turns {
-            self.dice.with(|choices| choices.next_turn_of_client(self.number.into()));
-            let phase = self.journal().phase;
-            match phase {
-                Phase::WarmUp | Phase::Faults => self.pause(30).await,
-                // The previous commit's intents must be gone.
-                Phase::Solo => sleep(Duration::from_millis(100)).await,
-                Phase::Recovery => {
-                    sleep(Duration::from_secs(2) - Duration::from_nanos(now() % 2_000_000_000)).await;
-                }
-                Phase::Stopped => return,
-            }
-            if self.journal().commits_owed > 0 {
-                let committed = self.write_blindly(3, WAIT_TIMEOUT).await;
-                let mut journal = self.journal();
-                journal.commits_owed = journal.commits_owed.saturating_sub(committed.into());
-            } else if self.below(16) == 0 {
-                // The default choice is to do nothing, so that shrinking takes operations out.
-                sleep(Duration::from_millis(50)).await;
-            } else {
-                self.operate(&mut self.begin_turn(), phase).await;
-            }
+            self.take_turn().await;
+        }
+    }
+
+    async fn take_turn(&self) {
+        self.dice.with(|choices| choices.next_turn_of_client(self.number.into()));
+        let phase = self.journal().phase;
+        match phase {
+            // The previous commit's intents must be gone.
+            Phase::Solo => sleep(Duration::from_millis(100)).await,
+            _ => self.pause(10).await,
+        }
+        if self.journal().commits_owed > 0 {
+            let committed = self.write_blindly(3, WAIT_TIMEOUT).await;
+            let mut journal = self.journal();
+            journal.commits_owed = journal.commits_owed.saturating_sub(committed.into());
+        } else if self.below(64) != 0 {
+            // The default choice is to do nothing, so that shrinking takes operations out.
+            self.operate(&mut self.begin_turn(), phase).await;
+        }
+    }
+
+    /// Reads while no load is offered, long enough for its node to fence the graph.
+    pub(super) async fn read_quiet_graph(self) {
+        self.journal().count("quiet-graphs-read");
+        for _ in 0..3 + self.below(3) {
+            sleep(Duration::from_millis(20 + self.below(100))).await;
+            self.run(WAIT_TIMEOUT, Generator::read).await;
         }
     }
 
@@ -145,54 +177,83 @@ impl Worker {
         let has_catalogue = self.profile.begins_with_catalogue();
         let is_about_constraints = turn.generator.theme() == Theme::Constraints;
         if turn.id % AUDIT_EVERY == 0 {
-            return self.audit(turn, 4).await;
+            return self.audit(turn, 6).await;
         }
         let may_change_schema = phase == Phase::Faults || (phase == Phase::WarmUp && has_catalogue);
-        if may_change_schema && is_about_constraints && turn.generator.one_in(5) {
-            return schema::change(self, turn.generator.constraint()).await;
+        if may_change_schema && is_about_constraints && turn.generator.one_in(6) {
+            return self.change_schema(turn).await;
         }
         // Below that feature level, single writes have neither labels nor a causal order.
-        if has_catalogue && turn.generator.one_in(if is_about_constraints { 3 } else { 7 }) {
+        if self.has(Feature::SingleOperations) && has_catalogue && turn.generator.one_in(2) {
+            if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(8) {
+                return singles::compete(self, turn).await;
+            }
             return singles::write(self, turn).await;
         }
-        if turn.id > 3 && turn.generator.one_in(8) {
+        if self.has(Feature::WeakReads) && turn.id > 3 && turn.generator.one_in(4) {
             return self.read_weakly(turn).await;
         }
-        if turn.id > 3 && self.profile.begins_with_search() && turn.generator.one_in(4) {
+        let has_searches = self.has(Feature::Searches) && self.profile.begins_with_search();
+        if has_searches && turn.id > 3 && turn.generator.one_in(2) {
             return self.search(turn).await;
         }
-        let (read, write, unrelated) = (|| Planned::Read, || Planned::Write, Planned::UnrelatedWrite);
-        let (mode, plan) = match turn.generator.below(40) {
+        let (read, write, unrelated) = (|| Planned::Read, || Planned::Write, || Planned::UnrelatedWrite);
+        let (mode, plan) = match turn.generator.alternative("plan", &[4, 8, 2, 1, 2, 2, 2, 3, 1, 1, 1]) {
             _ if turn.id <= 3 => {
-                (Mode::AutoCommit, vec![Planned::Given(Statement::Write(turn.generator.create(3), true))])
+                (Mode::AutoCommit, vec![Planned::Given(Statement::Write(turn.generator.create(2), true))])
             }
-            0..4 => (Mode::AutoCommit, vec![read()]),
-            4..16 => (Mode::AutoCommit, vec![write()]),
-            16..25 => (Mode::Explicit, vec![read(), unrelated]),
-            25..28 => (Mode::Explicit, vec![unrelated, read()]),
-            28..30 => (Mode::Explicit, vec![read(), read(), unrelated]),
-            30..32 => (Mode::Explicit, vec![read(), write()]),
-            32..34 => (Mode::Explicit, vec![Planned::Given(Statement::Write(turn.generator.write(), false))]),
-            34..36 => (Mode::Explicit, vec![write(), write()]),
-            36 => (Mode::Explicit, vec![write(), read(), write(), read()]),
-            37 => {
+            _ if turn.generator.one_in(3) => (Mode::AutoCommit, vec![write()]),
+            _ if turn.generator.one_in(2) => {
+                let returns = turn.generator.one_in(2);
+                (
+                    Mode::AutoCommit,
+                    vec![Planned::Given(Statement::Write(turn.generator.point_write(), returns))],
+                )
+            }
+            0 => (Mode::AutoCommit, vec![read()]),
+            1 => (Mode::Explicit, vec![read(), unrelated()]),
+            2 => (Mode::Explicit, vec![unrelated(), read()]),
+            3 => (Mode::Explicit, vec![read(), read(), unrelated()]),
+            4 => (Mode::Explicit, vec![read(), write()]),
+            5 => (Mode::Explicit, vec![Planned::Given(Statement::Write(turn.generator.write(), false))]),
+            6 => (Mode::Explicit, vec![write(), write()]),
+            7 => (Mode::Explicit, vec![write(), read(), write(), read()]),
+            8 => {
                 let mut plan =
                     vec![Planned::Given(Statement::Write(turn.generator.create(3), true)), write()];
                 // `db.labels()` still lists a label that the transaction itself has removed.
                 let reads =
                     turn.generator.audit().into_iter().filter(|read| !matches!(read, Statement::Labels));
-                plan.extend(reads.filter(|_| turn.generator.one_in(2)).map(Planned::Given));
+                plan.extend(reads.filter(|_| turn.generator.one_in(3)).map(Planned::Given));
                 (Mode::RolledBack, plan)
             }
-            38 => {
-                (Mode::RolledBack, vec![write(), read(), write(), read(), write(), write(), read(), read()])
-            }
+            9 => (Mode::RolledBack, vec![write(), read(), write(), read(), write(), write(), read(), read()]),
             _ => (Mode::Batches, Vec::new()),
         };
         let committed = self.transact(turn, mode, plan).await;
         // A secondary partition may still hold the intent.
-        if committed && turn.generator.one_in(3) {
+        if committed && self.has(Feature::SingleOperations) && turn.generator.one_in(2) {
             singles::read(self, turn).await;
+        }
+    }
+
+    /// Creates or drops a constraint. Half of the creations race with the first write that breaks it.
+    async fn change_schema(&self, turn: &mut Turn) {
+        let constraint = turn.generator.constraint();
+        if self.journal().schema.has(constraint) || turn.generator.one_in(2) {
+            return schema::change(self, constraint).await;
+        }
+        let [clears, breaks] =
+            turn.generator.violation(constraint).map(|write| Statement::Write(write, false));
+        self.run(WAIT_TIMEOUT, |_| clears.clone()).await;
+        let changing = async {
+            self.pause(30).await;
+            schema::change(self, constraint).await;
+        };
+        if tokio::join!(self.run(WAIT_TIMEOUT, |_| breaks), changing).0 {
+            // The checker sees a constraint broken only at a transaction that began after its creation.
+            self.run(WAIT_TIMEOUT, Generator::read).await;
+            self.run(WAIT_TIMEOUT, |_| clears).await;
         }
     }
 
@@ -203,10 +264,11 @@ impl Worker {
             [generator.search(), generator.search(), generator.vector_write()].map(Planned::Given);
         let (mode, plan) = match generator.below(8) {
             0 => (Mode::AutoCommit, vec![search]),
-            1..4 => (Mode::AutoCommit, vec![write]),
+            1 | 2 => (Mode::AutoCommit, vec![write]),
+            3 => (Mode::Explicit, vec![write, search]),
             4 | 5 => (Mode::Explicit, vec![search, Planned::UnrelatedWrite]),
             6 => (Mode::Explicit, vec![search, again]),
-            _ => (Mode::RolledBack, vec![write, search, Planned::Write, again]),
+            _ => (Mode::Explicit, vec![write, search, Planned::Write, again]),
         };
         self.transact(turn, mode, plan).await;
     }
@@ -301,6 +363,10 @@ impl Worker {
         };
         if ending == Ending::Committed {
             self.publish(&turn.found);
+            self.forget_deleted(&steps);
+            if steps.iter().any(|(statement, _)| matches!(statement, Statement::Write(..))) {
+                self.journal().last_write.clone_from(&turn.last_write);
+            }
             for (statement, _) in &steps {
                 self.journal().count(if mode == Mode::Batches {
                     "batches-committed"
@@ -324,6 +390,19 @@ impl Worker {
             ended: now(),
             request,
         });
+    }
+
+    /// Later operations would mostly miss the entities that a transaction has deleted. A few are to try.
+    fn forget_deleted(&self, steps: &[Step]) {
+        let deletions = steps
+            .iter()
+            .filter(|(statement, _)| matches!(statement, Statement::Write(Write::Delete { .. }, _)));
+        let rows = deletions.flat_map(|(_, output)| output.iter().flat_map(|output| &output.rows));
+        for id in rows.filter_map(|row| row.parse().ok()).filter(|_| self.below(4) > 0) {
+            let known = &mut self.journal().known;
+            known.nodes.remove(&id);
+            known.relationships.remove(&id);
+        }
     }
 
     /// Tells all workers of committed entities.
@@ -350,10 +429,10 @@ impl Worker {
                 session.begin().await?;
                 // An old snapshot reads history, and may find other leaders.
                 if turn.generator.one_in(4) {
-                    self.pause(200).await;
+                    self.pause(120).await;
                 }
                 turn.run(&mut session, &parameters, plan).await?;
-                self.pause(40).await;
+                self.pause(20).await;
                 if mode == Mode::Explicit { session.commit().await } else { session.roll_back().await }
             }
         }
@@ -369,13 +448,18 @@ impl Turn {
     ) -> Result<(), ClusterError> {
         for planned in plan {
             let statement = match planned {
-                Planned::Read => self.generator.read(),
-                Planned::Write => Statement::Write(self.generator.write(), true),
+                Planned::Read => self.generator.read_after(self.last_write.as_ref()),
+                Planned::Write => {
+                    Statement::Write(self.generator.write_after(self.last_write.as_ref()), true)
+                }
                 Planned::UnrelatedWrite => Statement::Write(self.generator.unrelated_write(), true),
                 Planned::Given(statement) => statement,
             };
             // The reference graph cannot go on with the relationships of a deleted node.
             let is_last = matches!(statement, Statement::Write(Write::Delete { detaches: false, .. }, _));
+            if let Statement::Write(write, _) = &statement {
+                self.last_write = Some(write.clone());
+            }
             let (text, at) = (statement.cypher(), self.steps.len());
             self.steps.push((statement, None));
             let records = session.query(&text, parameters).await?;
