@@ -24,6 +24,8 @@ OUT = Path("target/instrumented")
 HARMLESS = Path("sim/corpus/harmless.tsv")
 SAMPLE_SIZE = 60
 MEMORY_BYTES_MAX = 4 << 30
+# The simulator reports a panic in a step as a failed check, but one while it sets up a cluster ends it.
+PANIC_STATUS = 101
 
 
 @dataclass(frozen=True)
@@ -204,6 +206,8 @@ def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int) -> tuple[bool, s
     run = simulate(f"mutants --only {mutant.id} {options}", 2 * cpu_seconds)
     if run.returncode < 0:
         return True, f"a run crashed or never ended (signal {-run.returncode})"
+    if run.returncode == PANIC_STATUS:
+        return True, f"a run panicked at {run.stderr.rpartition('panicked at ')[2].partition(':')[0]}"
     if "REAL FAILURE" in run.stderr or not run.stdout:
         raise RuntimeError(f"the hunt of {mutant.id} failed:\n{run.stderr[-2000:]}")
     row = json.loads(run.stdout)
