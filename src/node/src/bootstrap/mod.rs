@@ -1,13 +1,13 @@
 //! How a node comes to its cluster.
 //!
 //! A cluster begins without a leader: each of its first nodes gathers the same facts and computes
-//! the same first state from them ([`decide`]). The facts are the (id, address, data directory) of
+//! the same first state from them (`decide`). The facts are the (id, address, data directory) of
 //! every node that was named, and a node begins a cluster only when **every** one of them answered
 //! that it is in none and was told the same addresses, partitions and replication factor.
 //!
 //! # Why two clusters never serve
 //!
-//! 1. *An answer binds.* A data directory's [`Incarnation`](kotoba_consensus::placement::Incarnation) is on
+//! 1. *An answer binds.* A data directory's [`Incarnation`] is on
 //!    disk before the first introduction is answered, so whoever answers twice under one
 //!    incarnation is the same directory, whatever crashed between.
 //! 2. *A directory enters one cluster for ever.* The cluster is on disk before
@@ -35,7 +35,7 @@
 //!
 //! A directory that has a cluster begins none and waits for nobody: members and their addresses
 //! come from the meta group. It asks once, at the addresses of `--peers` and of the members it
-//! began with, whether it is where its operator thinks it is ([`resume`]).
+//! began with, whether it is where its operator thinks it is (`resume`).
 
 mod decision;
 

@@ -3,8 +3,8 @@
 //! Two nodes share one long-lived bidirectional stream for everything but bulk: the one with the
 //! smaller number dials, both send. Each side's first frame introduces it; a node that is not who
 //! the meta group knows under its number is refused, with the reason, before anything it says is
-//! looked at. Snapshots travel on connections of their own ([`bulk`]), so that they never delay a
-//! heartbeat. Where the direct path is broken, connections are tunnelled through a third node ([`relay`]).
+//! looked at. Snapshots travel on connections of their own (`bulk`), so that they never delay a
+//! heartbeat. Where the direct path is broken, connections are tunnelled through a third node (`relay`).
 //!
 //! ```text
 //! driver, router ─────── send, forward ──▶ PeerQueue ── FrameStream ──▶ transport

@@ -7,7 +7,7 @@
 //!
 //! What a partition refuses is kept, with the reason, until somebody decides on it.
 //!
-//! [`ledger`] decides, the keeper here carries out; [`record`] is the log's format.
+//! `ledger` decides, the keeper here carries out; `record` is the log's format.
 
 mod ledger;
 mod record;

@@ -1,7 +1,7 @@
 //! Reads of the graph, whichever nodes hold what is asked for.
 //!
 //! Where this node has a replica it answers from its own state, once that is as fresh as the caller
-//! wants ([`Barriers`](crate::routing::barrier::Barriers)); else it passes the question on to a
+//! wants (`Barriers`); else it passes the question on to a
 //! node that has one, once. An edge is visible only while both its ends live the lives it was
 //! created in, so the ends are looked up as well, batched by partition.
 //!

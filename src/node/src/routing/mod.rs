@@ -1,7 +1,7 @@
 //! Where a request goes: any node takes any request.
 //!
 //! The router finds the partition of an entity, and the nodes that can answer for it. It holds no state a request
-//! depends on; what it remembers are hints ([`hints`]) and facts that never change ([`locations`]).
+//! depends on; what it remembers are hints (`hints`) and facts that never change (`locations`).
 
 pub(crate) mod barrier;
 mod hints;

@@ -213,7 +213,7 @@ impl PartialEq for Key {
 
 impl Eq for Key {}
 
-/// A value as a key of a hash table: equal to what [`order`] takes for the same.
+/// A value as a key of a hash table: equal to what `order` takes for the same.
 #[derive(Clone, Debug)]
 pub struct Same(pub Value);
 

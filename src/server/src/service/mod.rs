@@ -1,6 +1,6 @@
 //! The gRPC services of a node: what clients call, and what other nodes ask when they read.
 //!
-//! [`Services`] exists before the node has a cluster: until [`Services::open`] it answers a status
+//! [`Services`] exists before the node has a cluster: until `Services::open` it answers a status
 //! that says what it waits for, and everything else with `UNAVAILABLE`. One file per subject holds
 //! what the calls do; here is only which call is which.
 

@@ -3,8 +3,8 @@
 //! A *job* is a future that calls [`checkpoint`] at short intervals of work. It starts inline, on a worker of the runtime.
 //!
 //! - When one poll exceeds [`INLINE_MAX`], the checkpoint *detaches* the thread: the worker's other tasks move to another one.
-//! - When its polls add up to [`LONG`], the job moves to a thread of its own.
-//! - Jobs on their own threads take turns on a few CPU [`slots`], inside their checkpoints.
+//! - When its polls add up to `LONG`, the job moves to a thread of its own.
+//! - Jobs on their own threads take turns on a few CPU `slots`, inside their checkpoints.
 //! - Threads are bounded. Long jobs without one share one poll per round of the event loop, and fail if such a poll overruns.
 //!
 //! A current-thread runtime cannot detach, so its jobs start on their own threads; [`attempt`] spares repeatable work that hop.
