@@ -26,7 +26,7 @@ impl World {
             self.expect(Check::Bounds, TIMEOUT, Self::uncompacted_log)?;
         }
         if self.config.timing.hibernation.is_some() {
-            self.expect(Check::Hibernation, TIMEOUT, Self::insomnia)?;
+            self.expect(Check::Hibernation, TIMEOUT, Self::awake_replica)?;
         }
         self.check_failover()?;
         self.check_refusals()
@@ -104,7 +104,7 @@ impl World {
         Some(format!("member {} keeps entry {last} in its log", node + 1))
     }
 
-    fn insomnia(&mut self, group: GroupId) -> Option<String> {
+    fn awake_replica(&mut self, group: GroupId) -> Option<String> {
         // A removed member that is not stopped goes on asking for votes, which wakes the leader.
         let has_removed = self.removed.iter().any(|(of, _)| *of == group);
         let members = self.members(group).filter(|members| members.len() > 1 && !has_removed)?;
