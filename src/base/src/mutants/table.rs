@@ -783,4 +783,8 @@ mutants! {
         "a replica that applies a write and its collection in one batch";
     M383 Transactions Safety "the closed timestamp follows a transaction's first intent, and so can decrease",
         "chunks that are locked at different clocks, and resolved in several entries";
+    M384 Log Safety "a new replica's entries are taken for a repair of the damaged one that its batch removes",
+        "lost payloads, and then a removal and an append of that group in one flush";
+    M385 Node Liveness "a restarted statement reports its conflict without its writes, so reads of the key never queue",
+        "a key that is hot already, and transactions that read it in one statement and write it in the next";
 }

@@ -94,11 +94,15 @@ impl Transaction {
 
     /// Reports a lost conflict, which makes the transaction's keys hot.
     pub(super) fn report_conflict(&self, reads: &Reads) {
+        self.report_lost(|| self.footprint(reads));
+    }
+
+    fn report_lost(&self, footprint: impl FnOnce() -> Footprint) {
         // The node's own transactions carry single writes, which do not queue.
         if self.activity.registration.is_none() {
             return;
         }
-        let footprint = self.footprint(reads);
+        let footprint = footprint();
         self.activity.contention.state().lost = Some((self.attempt, footprint.clone()));
         let has_several_statements = !self.is_autocommit() && self.statements > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };

@@ -9,7 +9,7 @@ use kotoba_consensus::raft::GroupMap;
 use kotoba_node::probe::{self, Event};
 use kotoba_query::{Error, Map, Statement};
 use kotoba_rpc::error::ClusterError;
-use kotoba_txn::PropertySet;
+use kotoba_txn::{Footprint, PropertySet};
 
 use crate::{
     Locality, Transaction, conflict,
@@ -70,16 +70,17 @@ impl Transaction {
         }
         self.write_set.set_savepoint();
         self.reads.roll_back_to(reads);
-        self.manager.lock(&activity, self.attempt, footprint, false).await;
-        self.refresh_snapshot().await.map_err(failure)?;
+        self.manager.lock(&activity, self.attempt, footprint.clone(), false).await;
+        self.refresh_snapshot(footprint).await.map_err(failure)?;
         Ok(None)
     }
 
-    /// Moves the transaction to a fresh start timestamp.
+    /// Moves the transaction to a fresh start timestamp. `footprint` includes the undone statement, whose writes tell the lock table
+    /// which reads must queue.
     ///
     /// # Errors
     /// A conflict, if the read set has changed since the old start timestamp.
-    async fn refresh_snapshot(&mut self) -> Result<(), ClusterError> {
+    async fn refresh_snapshot(&mut self, footprint: Footprint) -> Result<(), ClusterError> {
         self.make_deferred_reads().await?;
         let manager = Arc::clone(&self.manager);
         let since = Some(*manager.router.handle.shared.append_counts());
@@ -90,7 +91,7 @@ impl Transaction {
             ReadValidation { reads: &self.reads, start_ts: self.timestamp, properties, committing: None };
         if !mutant!(M296) && !validation.holds_at(&manager, timestamp, || ()).await? {
             manager.router.handle.shared.metrics.conflicts.inc();
-            self.report_conflict(&self.reads);
+            self.report_lost(|| if mutant!(M385) { self.footprint(&self.reads) } else { footprint });
             return Err(conflict());
         }
         probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: timestamp });

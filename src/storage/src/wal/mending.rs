@@ -63,6 +63,10 @@ impl<D: Disk> WalWriter<D> {
         let index = &self.groups[&write.group].index;
         let (mut kept, mut added) = (index.last().index, Vec::new());
         for earlier in before.iter().filter(|earlier| earlier.group == write.group) {
+            // The entries of a removed replica are not those of its successor.
+            if earlier.remove && !mutant!(M384) {
+                (kept, added) = (Index::ZERO, Vec::new());
+            }
             if let Some(from) = earlier.truncate_from {
                 kept = kept.min(from.previous_or_zero());
                 added.retain(|entry: &Entry| entry.index < from);

@@ -71,6 +71,20 @@ fn entries_that_are_given_back_are_in_the_log_again() {
 }
 
 #[test]
+fn a_new_replica_in_the_same_batch_gets_no_entry_of_the_damaged_one() {
+    // The batch was refused where the new log ends before the damage, and took the old entries where it ends after it.
+    for last in [3, 6] {
+        let (disk, mut model) = spoilt(&[4]);
+        let (mut writer, _) = open(disk);
+        writer.mend(GROUP).expect("nothing else is damaged");
+        let writes = [GroupWrite { remove: true, ..genesis(1) }, append(1, 2..=last, 2)];
+        writer.write(&writes).expect("the new replica has no damage");
+        writes.iter().for_each(|write| apply(&mut model, write));
+        check_whole(&writer, &model);
+    }
+}
+
+#[test]
 fn a_crash_leaves_the_log_as_it_was_or_mended() {
     let (disk, model) = spoilt(&[4]);
     let mut outcomes = BTreeSet::new();
