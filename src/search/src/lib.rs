@@ -10,7 +10,7 @@
 
 #[cfg(test)]
 mod tests;
-#[cfg(all(feature = "fulltext", not(madsim)))]
+#[cfg(feature = "fulltext")]
 mod text;
 mod vector;
 
@@ -104,7 +104,7 @@ impl IndexDirectory {
 pub const fn is_supported(kind: SearchKind) -> bool {
     match kind {
         SearchKind::Vector { .. } => true,
-        SearchKind::FullText(_) => cfg!(all(feature = "fulltext", not(madsim))),
+        SearchKind::FullText(_) => cfg!(feature = "fulltext"),
         SearchKind::Text | SearchKind::Point => false,
         _ => kotoba_base::unknown_variant(),
     }
@@ -127,8 +127,8 @@ pub fn open(
             let (writer, checkpoint) = vector::VectorWriter::open(settings, directory)?;
             Ok((Box::new(writer), checkpoint))
         }
-        #[cfg(all(feature = "fulltext", not(madsim)))]
-        (SearchKind::FullText(analyzer), Some(directory)) => {
+        #[cfg(feature = "fulltext")]
+        (SearchKind::FullText(analyzer), directory) => {
             let (writer, checkpoint) = text::TextWriter::open(analyzer, &index.properties, directory)?;
             Ok((Box::new(writer), checkpoint))
         }

@@ -3,8 +3,11 @@
 //! Tantivy stores postings, merges segments and commits atomically. Terms and scores are the query engine's, from statistics that
 //! leave deleted documents out. So every node, and a scan, give the same score.
 
+#[cfg(madsim)]
+mod memory;
 mod postings;
 mod reader;
+mod segments;
 mod top_k;
 
 use std::{collections::BTreeMap, io, sync::Arc};
@@ -16,15 +19,17 @@ use kotoba_query::{
 };
 use serde::{Deserialize, Serialize};
 use tantivy::{
-    Index, IndexSettings, ReloadPolicy, TantivyError, Term,
-    directory::{MmapDirectory, error::LockError},
-    indexer::{IndexWriterOptions, LogMergePolicy},
+    TantivyError,
+    directory::error::LockError,
     schema::{FAST, Field, INDEXED, IndexRecordOption, OwnedValue, Schema, TextFieldIndexing, TextOptions},
     tokenizer::{PreTokenizedString, Token},
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use self::reader::TextReader;
+use self::{
+    reader::TextReader,
+    segments::{FileSegments, Segments},
+};
 use super::{Checkpoint, IndexDirectory, IndexWriter, SaveJob, damaged};
 
 /// Rises when the schema or the terms of a text change.
@@ -32,10 +37,6 @@ const FORMAT: u32 = 1;
 /// Terms that wait for a commit, at most, and what a document counts for beside its own.
 const BUFFERED_TERMS_MAX: usize = 1 << 20;
 const DOCUMENT_TERMS: usize = 8;
-/// The memory in which a segment is built.
-const ARENA_BYTES: usize = 32 << 20;
-/// The share of deleted documents from which a segment is rewritten.
-const DELETED_RATIO_MAX: f32 = 0.25;
 /// The words of an [`EntityKey`].
 const KEY_WORDS: usize = 8;
 
@@ -72,10 +73,8 @@ struct Payload {
 pub(super) struct TextWriter {
     analyzer: Analyzer,
     properties: Vec<Arc<str>>,
-    directory: IndexDirectory,
     fields: Fields,
-    writer: tantivy::IndexWriter<Document>,
-    segments: tantivy::IndexReader,
+    segments: Box<dyn Segments>,
     committed: Arc<TextReader>,
     /// The checkpoint of the last commit.
     checkpoint: Option<Checkpoint>,
@@ -90,31 +89,24 @@ impl TextWriter {
     pub(super) fn open(
         analyzer: Analyzer,
         properties: &[Arc<str>],
-        directory: IndexDirectory,
+        directory: Option<IndexDirectory>,
     ) -> io::Result<(Self, Option<Checkpoint>)> {
         let (schema, fields) = Fields::schema(properties.len());
-        let files = MmapDirectory::open(&directory.path).map_err(io::Error::other)?;
-        let settings =
-            IndexSettings { docstore_compress_dedicated_thread: false, ..IndexSettings::default() };
-        let index =
-            Index::builder().schema(schema).settings(settings).open_or_create(files).map_err(io_error)?;
-        let options =
-            IndexWriterOptions::builder().memory_budget_per_thread(ARENA_BYTES).num_merge_threads(1).build();
-        let writer = index.writer_with_options(options).map_err(io_error)?;
-        let mut policy = LogMergePolicy::default();
-        policy.set_del_docs_ratio_before_merge(DELETED_RATIO_MAX);
-        writer.set_merge_policy(Box::new(policy));
-        if let Some(path) = index.validate_checksum().map_err(io_error)?.into_iter().min() {
-            return Err(damaged(format!("the checksum of {} does not match", path.display())));
-        }
-        let Payload { checkpoint, documents, statistics, .. } =
-            match index.load_metas().map_err(io_error)?.payload {
-                Some(text) => Payload::decode(&text)?,
-                None => Payload::new(None, 0, vec![FieldStatistics::default(); properties.len()]),
-            };
-        let segments =
-            index.reader_builder().reload_policy(ReloadPolicy::Manual).try_into().map_err(io_error)?;
-        let committed = Arc::new(TextReader::new(&segments, &fields, statistics.clone(), None)?);
+        let (segments, payload): (Box<dyn Segments>, _) = match directory {
+            Some(directory) => {
+                let (segments, payload) = FileSegments::open(schema, fields.id, directory)?;
+                (Box::new(segments), payload)
+            }
+            #[cfg(madsim)]
+            None => (Box::new(memory::MemorySegments::new(schema)), None),
+            #[cfg(not(madsim))]
+            None => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        let Payload { checkpoint, documents, statistics, .. } = match payload {
+            Some(text) => Payload::decode(&text)?,
+            None => Payload::new(None, 0, vec![FieldStatistics::default(); properties.len()]),
+        };
+        let committed = Arc::new(TextReader::new(&segments.readers(), &fields, statistics.clone(), None)?);
         if committed.documents() != documents {
             return Err(damaged("documents are missing"));
         }
@@ -124,9 +116,7 @@ impl TextWriter {
         let writer = Self {
             analyzer,
             properties: properties.to_vec(),
-            directory,
             fields,
-            writer,
             segments,
             committed,
             checkpoint,
@@ -173,7 +163,7 @@ impl TextWriter {
             self.statistics[place].add(length);
             lengths.push(length);
         }
-        self.writer.add_document(document).map_err(io_error)?;
+        self.segments.add(key.id, document)?;
         self.documents += 1;
         Ok(DocumentSummary { fingerprint, lengths })
     }
@@ -182,14 +172,10 @@ impl TextWriter {
         if self.buffered.is_empty() && self.checkpoint == checkpoint {
             return Ok(());
         }
-        self.directory.check_room(ARENA_BYTES)?;
         let payload = Payload::new(checkpoint, self.documents, self.statistics.clone());
-        let mut commit = self.writer.prepare_commit().map_err(io_error)?;
-        commit.set_payload(&payload.encode()?);
-        commit.commit().map_err(io_error)?;
-        self.segments.reload().map_err(io_error)?;
+        self.segments.commit(&payload.encode()?)?;
         self.committed = Arc::new(TextReader::new(
-            &self.segments,
+            &self.segments.readers(),
             &self.fields,
             payload.statistics,
             Some(&self.committed),
@@ -210,7 +196,7 @@ impl IndexWriter for TextWriter {
             return Ok(false);
         }
         if let Some(DocumentSummary { lengths, .. }) = stored {
-            self.writer.delete_term(Term::from_field_bytes(self.fields.id, &key.id));
+            self.segments.delete(key.id);
             self.statistics.iter_mut().zip(lengths).for_each(|(field, length)| field.remove(length));
             self.documents -= 1;
         }

@@ -49,12 +49,12 @@ impl fmt::Debug for Segment {
 impl TextReader {
     /// Shares the segments that have not changed with the previous reader.
     pub(super) fn new(
-        segments: &tantivy::IndexReader,
+        segments: &[SegmentReader],
         fields: &Fields,
         statistics: Vec<FieldStatistics>,
         previous: Option<&Self>,
     ) -> io::Result<Self> {
-        let version = |reader: &SegmentReader| (reader.segment_id(), reader.delete_opstamp());
+        let version = |reader: &SegmentReader| (reader.segment_id(), reader.num_deleted_docs());
         let segment = |reader: &SegmentReader| {
             let mut known = previous.into_iter().flat_map(|previous| &previous.segments);
             match known.find(|known| version(&known.reader) == version(reader)) {
@@ -62,8 +62,7 @@ impl TextReader {
                 None => Segment::new(reader, fields).map(Arc::new).map_err(io_error),
             }
         };
-        let segments =
-            segments.searcher().segment_readers().iter().map(segment).collect::<io::Result<_>>()?;
+        let segments = segments.iter().map(segment).collect::<io::Result<_>>()?;
         Ok(Self { segments, statistics })
     }
 
