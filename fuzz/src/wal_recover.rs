@@ -107,7 +107,7 @@ fn goes_on(
         return;
     }
     written.expect("a log that opened takes another group");
-    let (_, mut again) = WalWriter::open(writer.disk().clone().crash(|_| 0), history.options)
+    let (_, mut again) = WalWriter::open(std::mem::take(writer.disk_mut()).crash(|_| 0), history.options)
         .expect("a log that opened opens again");
     let added = again.groups.remove(&group).expect("what was acknowledged comes back");
     assert_eq!((added.last(), added.damage), (position, None));

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the simulator on an instrumented copy of the consensus, log, host, transaction and history code (docs/kill-table.md).
 
-  guards        lists the conditions of which the seeds reach only one side
+  guards        lists the conditions of which the seeds reach only one side, and fails for those without a reason
   sample SEED   lists 60 mechanical mutants, to be judged before any hunt
   hunt SEED     searches for each of them that is not in sim/corpus/harmless.tsv
 """
@@ -22,7 +22,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 OUT = Path("target/instrumented")
 HARMLESS = Path("sim/corpus/harmless.tsv")
+REASONS = Path("sim/corpus/guards.tsv")
 SAMPLE_SIZE = 60
+UNEXPLAINED = "unexplained"
+# Other seeds miss other rare sides.
+UNEXPLAINED_MAX = 20
 MEMORY_BYTES_MAX = 4 << 30
 # The simulator reports a panic in a step as a failed check, but one while it sets up a cluster ends it.
 PANIC_STATUS = 101
@@ -57,11 +61,12 @@ WORKLOADS = [
     (2000, "--machine registers"),
     (1000, "--machine embedded"),
     (1000, "--machine hosts"),
+    (5000, "--machine log"),
     (50, "--machine graph"),
     (2000, "--machine transactions"),
-    (150, "--engine madsim --machine transactions"),
+    (400, "--engine madsim --machine transactions"),
     (50, "--engine madsim --machine transactions --one-node"),
-    (20, "--engine madsim --machine transactions --upgrade"),
+    (50, "--engine madsim --machine transactions --upgrade"),
     (50, "--engine madsim"),
 ]
 MUTATIONS = {"n": "negated", "t": "always true", "f": "always false", "boundary": "off by one", "one": "0 for 1", "statement": "dropped"}
@@ -171,18 +176,29 @@ def guards(sites: list[Site], first_seed: int, scale: float) -> int:
             print(run.stderr[-2000:], file=sys.stderr)
         reached.update(json.loads(run.stdout)["sides"])
     counts: Counter[tuple[str, str]] = Counter()
+    rows = (line.split("\t") for line in REASONS.read_text().splitlines() if not line.startswith("#"))
+    reasons = {(file, function): (kind, reason) for file, functions, kind, reason in rows for function in functions.split()}
+    kinds: Counter[str] = Counter()
     with (OUT / "guards.tsv").open("w") as report:
         for site in (site for site in sites if site.kind == "condition"):
             sides = (2 * site.number in reached) + 2 * (2 * site.number + 1 in reached)
             verdict = ["never reached", "never true", "never false", "both sides"][sides]
             counts.update([(site.scope.area, verdict), ("all", verdict)])
             if verdict != "both sides":
-                print(f"{site.file}:{site.line}\t{verdict}\t{site.text[:160]}", file=report)
+                kind, reason = reasons.get((site.file, site.function), (UNEXPLAINED, ""))
+                kinds[kind] += 1
+                print(f"{site.file}:{site.line}\t{site.function}\t{verdict}\t{site.text[:160]}\t{kind}\t{reason}", file=report)
     print("| code | conditions | both sides | one side | never reached |\n|---|--:|--:|--:|--:|")
     for area in [*dict.fromkeys(scope.area for scope in SCOPES), "all"]:
         row = [counts[area, "both sides"], counts[area, "never true"] + counts[area, "never false"], counts[area, "never reached"]]
         print(f"| {area} | {sum(row)} | {' | '.join(map(str, row))} |")
+    print("\n| why a side is missing | conditions |\n|---|--:|")
+    for kind, conditions in kinds.most_common():
+        print(f"| {kind} | {conditions} |")
     print(f"the conditions that lack a side are in {OUT}/guards.tsv", file=sys.stderr)
+    if kinds[UNEXPLAINED] > UNEXPLAINED_MAX:
+        print(f"{kinds[UNEXPLAINED]} have no reason; next: reach them, or explain them in {REASONS}", file=sys.stderr)
+        return 1
     return status
 
 
@@ -201,10 +217,11 @@ def harmless_keys() -> set[str]:
     return {line.split("\t")[0] for line in HARMLESS.read_text().splitlines()}
 
 
-def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int) -> tuple[bool, str]:
-    options = f"{mutant.site.scope.hunt} --seeds {first_seed}..{first_seed + 10**6} --cpu-seconds {cpu_seconds} --no-shrink"
+def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int, is_guided: bool = False) -> tuple[bool, str]:
+    options = f"{mutant.site.scope.hunt} --seeds {first_seed}..{first_seed + 10**6} --cpu-seconds {cpu_seconds} --no-shrink{' --guided' * is_guided}"
     run = simulate(f"mutants --only {mutant.id} {options}", 2 * cpu_seconds)
     if run.returncode < 0:
+        # A loop is stopped only at twice the budget.
         return True, f"a run crashed or never ended (signal {-run.returncode})"
     if run.returncode == PANIC_STATUS:
         return True, f"a run panicked at {run.stderr.rpartition('panicked at ')[2].partition(':')[0]}"
@@ -216,12 +233,20 @@ def hunt_one(mutant: Mutant, first_seed: int, cpu_seconds: int) -> tuple[bool, s
     return row["cpu_seconds"] <= cpu_seconds, f"{row['check']} after {row['cpu_seconds']:.1f} s, seed {row['seed']} of {row['workload']}"
 
 
-def hunt(mutants: list[Mutant], first_seed: int, cpu_seconds: int) -> int:
+def hunt(mutants: list[Mutant], first_seed: int, cpu_seconds: int, is_guided: bool) -> int:
+    # A crash counts as found, so none may happen without a mutant.
+    for _, options in WORKLOADS:
+        if (control := simulate(f"run --seeds {first_seed} {options}")).returncode != 0:
+            raise RuntimeError(f"{options} fails without a mutant:\n{control.stderr[-2000:]}")
     found = 0
-    with ThreadPoolExecutor(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count()) as pool:
-        for mutant, (is_found, result) in zip(mutants, pool.map(lambda it: hunt_one(it, first_seed, cpu_seconds), mutants), strict=True):
+    pool = ThreadPoolExecutor(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count())
+    try:
+        results = pool.map(lambda it: hunt_one(it, first_seed, cpu_seconds, is_guided), mutants)
+        for mutant, (is_found, result) in zip(mutants, results, strict=True):
             found += is_found
             print(f"{mutant}\t{result}", flush=True)
+    finally:
+        pool.shutdown(cancel_futures=True)
     print(f"{found} of {len(mutants)} mutants were found within {cpu_seconds} CPU seconds each")
     return 0
 
@@ -234,6 +259,7 @@ def main() -> int:
     parser.add_argument("--scale", type=float, default=1, help="guards: multiplies the number of runs")
     parser.add_argument("--cpu-seconds", type=int, default=60, help="hunt: for each mutant")
     parser.add_argument("--only", type=lambda text: text.split(","), help="hunt: these keys of the sample")
+    parser.add_argument("--guided", action="store_true", help="hunt: by guided search")
     options = parser.parse_args()
     if (options.seed is None) != (options.command == "guards"):
         parser.error("`sample` and `hunt` take a seed, and `guards` takes none")
@@ -251,7 +277,7 @@ def main() -> int:
         parser.error(f"sample {options.seed} has no mutant {', '.join(sorted(unknown))}")
     build()
     hunted = [mutant for mutant in mutants if (mutant.key in options.only if options.only else mutant.key not in harmless)]
-    return hunt(hunted, options.first_seed, options.cpu_seconds)
+    return hunt(hunted, options.first_seed, options.cpu_seconds, options.guided)
 
 
 if __name__ == "__main__":

@@ -11,21 +11,23 @@
 //! One world therefore serves a random search ([`Seeded`]), a fuzzer that looks for coverage
 //! ([`FuzzBytes`]), shrinking and replay ([`Recorded`]).
 
+mod seeded;
+
 use std::{
     collections::BTreeMap,
     fmt,
     sync::{Arc, Mutex, PoisonError},
 };
 
-use rand_chacha::{
-    ChaCha8Rng,
-    rand_core::{Rng, SeedableRng},
-};
 use serde::{Deserialize, Serialize};
 
 use kotoba_base::InsertAll as _;
 
-use crate::history::TrueTime;
+#[cfg(not(madsim))]
+pub(crate) use self::seeded::Mutation;
+pub(crate) use self::seeded::Mutations;
+pub use self::seeded::Seeded;
+use crate::{feedback, history::TrueTime};
 
 macro_rules! topics {
     ($($pace:ident { $($(#[$doc:meta])* $name:ident,)* })*) => {
@@ -284,6 +286,7 @@ impl Chooser {
     pub fn now(&mut self, now: TrueTime) {
         self.moment = u32::try_from(now / MOMENT_NANOS).unwrap_or(u32::MAX);
         self.source.now(now);
+        feedback::set_time(now);
     }
 
     /// A fault is due.
@@ -331,63 +334,6 @@ impl Chooser {
     pub fn one_of<T: Copy>(&mut self, topic: Topic, of: u32, list: &[T]) -> T {
         let at = self.below(topic, of, list.len() as u64);
         list[usize::try_from(at).expect("below a length")]
-    }
-}
-
-/// Random choices: the same seed gives the same ones, on every machine.
-#[derive(Clone, Debug)]
-pub struct Seeded(ChaCha8Rng);
-
-impl Seeded {
-    /// The choices of a seed.
-    #[must_use]
-    pub fn new(seed: u64) -> Self {
-        Self(ChaCha8Rng::seed_from_u64(seed))
-    }
-}
-
-impl Source for Seeded {
-    fn number(&mut self, _: Point, below: u64) -> u64 {
-        // The bias of one in 2^32 or less is of no consequence here.
-        if below <= 1 << 32 {
-            (u64::from(self.0.next_u32()) * below) >> 32
-        } else {
-            self.0.next_u64() % below
-        }
-    }
-
-    fn boxed(&self) -> Box<dyn Source> {
-        Box::new(self.clone())
-    }
-}
-
-/// Random choices that depend only on the seed and on where they are made. Each point has its own stream, so a new draw leaves
-/// the choices of all other points as they were.
-#[cfg(any(test, madsim))]
-#[derive(Clone, Debug)]
-pub(crate) struct Keyed {
-    seed: u64,
-    asked: Asked,
-}
-
-#[cfg(any(test, madsim))]
-impl Keyed {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self { seed, asked: Asked::default() }
-    }
-}
-
-#[cfg(any(test, madsim))]
-impl Source for Keyed {
-    fn number(&mut self, point: Point, below: u64) -> u64 {
-        let words = [point.topic as u32, point.of, point.turn, self.asked.next(point)];
-        let bits =
-            xxhash_rust::xxh3::xxh3_64_with_seed(words.map(u32::to_le_bytes).as_flattened(), self.seed);
-        ((u128::from(bits) * u128::from(below)) >> 64) as u64
-    }
-
-    fn boxed(&self) -> Box<dyn Source> {
-        Box::new(self.clone())
     }
 }
 
@@ -489,12 +435,26 @@ pub struct Recorded {
 
 /// How often each point was asked. Turns do not come back, so only the last one of each is kept.
 #[derive(Clone, Debug, Default)]
-struct Asked(BTreeMap<(Topic, u32), (u32, u32)>);
+struct Asked {
+    /// By `of` and then topic, where `of` is below [`Self::DENSE`].
+    dense: Vec<(u32, u32)>,
+    sparse: BTreeMap<(Topic, u32), (u32, u32)>,
+}
 
 impl Asked {
+    const DENSE: u32 = 256;
+
     /// The how-manieth choice at this point is asked for now.
     fn next(&mut self, point: Point) -> u32 {
-        let (turn, next) = self.0.entry((point.topic, point.of)).or_default();
+        let (turn, next) = if point.of < Self::DENSE {
+            let at = point.of as usize * Topic::ALL.len() + point.topic as usize;
+            if at >= self.dense.len() {
+                self.dense.resize(at + 1, (0, 0));
+            }
+            &mut self.dense[at]
+        } else {
+            self.sparse.entry((point.topic, point.of)).or_default()
+        };
         if *turn != point.turn {
             (*turn, *next) = (point.turn, 0);
         }
@@ -613,19 +573,18 @@ mod tests {
         assert_ne!(first, ask(&mut Chooser::new(Seeded::new(8))));
         let mut source = Seeded::new(7);
         let point = Point { topic: Topic::Delay, of: 0, turn: 0 };
-        // Pinned: a seed in a corpus must mean the same run for ever.
+        // Pinned: a change makes every recorded seed stale.
         assert_eq!([0; 4].map(|_| source.number(point, 1_000_000)), GOLDEN);
     }
 
-    const GOLDEN: [u64; 4] = [140_003, 157_796, 182_055, 167_989];
+    const GOLDEN: [u64; 4] = [329_585, 134_740, 695_341, 668_964];
 
     #[test]
-    fn a_new_draw_leaves_other_keyed_choices_alone() {
-        let mut chooser = Chooser::new(Keyed::new(7));
+    fn a_new_draw_leaves_other_choices_alone() {
+        let mut chooser = Chooser::new(Seeded::new(7));
         chooser.below(Topic::Disk, 0, 10);
         chooser.below(Topic::Delay, 3, 10);
-        assert_eq!(ask(&mut chooser), ask(&mut Chooser::new(Keyed::new(7))));
-        assert_ne!(ask(&mut Chooser::new(Keyed::new(7))), ask(&mut Chooser::new(Keyed::new(8))));
+        assert_eq!(ask(&mut chooser), ask(&mut Chooser::new(Seeded::new(7))));
     }
 
     #[test]

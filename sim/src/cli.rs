@@ -7,6 +7,7 @@ mod coverage;
 mod engines;
 mod failure;
 mod files;
+mod guide;
 mod hash;
 mod machines;
 mod mutants;

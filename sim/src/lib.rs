@@ -14,11 +14,14 @@ pub mod choice;
 pub mod cli;
 pub mod difference;
 pub mod faults;
+mod feedback;
 #[cfg(not(madsim))]
 pub mod fuzzed;
 pub mod history;
 #[cfg(not(madsim))]
 mod hosts;
+#[cfg(not(madsim))]
+mod log;
 pub mod machine;
 pub mod madsim;
 pub mod profile;

@@ -9,6 +9,12 @@ pub(crate) struct Sides {
     sides: Vec<u32>,
 }
 
+impl Sides {
+    pub(crate) const fn count(&self) -> usize {
+        self.sides.len()
+    }
+}
+
 #[cfg(kotoba_mutants)]
 impl Sides {
     /// Those of this process so far.

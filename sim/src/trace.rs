@@ -242,6 +242,15 @@ impl Trace {
         }
     }
 
+    /// Adds a line that is only text, if the trace is read.
+    #[cfg(not(madsim))]
+    pub(crate) fn note(&mut self, at: TrueTime, host: u32, kind: Kind, text: std::fmt::Arguments<'_>) {
+        if self.is_read() {
+            let (host, text) = (Some(host), text.to_string());
+            self.line(Line { at, kind, host, from: None, sent: None, detail: Detail::None, text });
+        }
+    }
+
     /// Events so far.
     #[must_use]
     pub fn events(&self) -> u64 {

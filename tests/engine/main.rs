@@ -2,6 +2,7 @@
 
 mod host;
 mod multiraft;
+mod raft_chunks;
 mod raft_hostile;
 mod raft_priority;
 mod released_0_2;

@@ -14,7 +14,7 @@ use super::{
 /// After a crash and nothing worse: no damage, and the whole log as one of `allowed` says, except that any of
 /// the terms and votes about to be promised may come back alone. Returns what was found.
 pub(super) fn sound(
-    disk: &(impl ReadDisk + Clone),
+    disk: &impl ReadDisk,
     recovery: &Recovery,
     allowed: &[&Model],
     promises: &Promises,
@@ -43,12 +43,7 @@ pub(super) fn sound(
 }
 
 /// After damage: what may be relied on, by how much was broken.
-pub(super) fn damaged(
-    disk: &(impl ReadDisk + Clone),
-    recovery: &Recovery,
-    history: &History,
-    extent: Extent,
-) {
+pub(super) fn damaged(disk: &impl ReadDisk, recovery: &Recovery, history: &History, extent: Extent) {
     match extent {
         Extent::Nothing => {
             sound(disk, recovery, &[&history.acknowledged, &history.attempted], &history.promises);
@@ -67,7 +62,7 @@ pub(super) fn damaged(
 
 /// A write that was acknowledged is found again, or its group is reported damaged; but for the last batch
 /// of a log that was not closed before the power failed.
-fn nothing_silent(disk: &(impl ReadDisk + Clone), recovery: &Recovery, history: &History) {
+fn nothing_silent(disk: &impl ReadDisk, recovery: &Recovery, history: &History) {
     let History { previous, acknowledged, attempted, promises, marked, .. } = history;
     let mut allowed = vec![acknowledged, attempted];
     if !marked {
@@ -110,7 +105,7 @@ fn nothing_silent(disk: &(impl ReadDisk + Clone), recovery: &Recovery, history: 
 }
 
 /// Whatever can be read was once written, there and so.
-fn nothing_invented(disk: &(impl ReadDisk + Clone), recovery: &Recovery, history: &History) {
+fn nothing_invented(disk: &impl ReadDisk, recovery: &Recovery, history: &History) {
     for (&id, group) in &recovery.groups {
         let hard_state = group.hard_state;
         assert!(
@@ -126,26 +121,31 @@ fn nothing_invented(disk: &(impl ReadDisk + Clone), recovery: &Recovery, history
     }
 }
 
-fn readable_or_refused(disk: &(impl ReadDisk + Clone), recovery: &Recovery) {
+fn readable_or_refused(disk: &impl ReadDisk, recovery: &Recovery) {
     for (&id, group) in &recovery.groups {
         let read = entries(disk, recovery, id, group);
         assert_eq!(read.len(), group.index.len());
     }
 }
 
+fn planned_reads(group: &RecoveredGroup) -> impl Iterator<Item = PlannedRead> {
+    group.index.range(group.index.base().index.next(), group.last().index).map(|(position, place)| {
+        let segment = place.segment.expect("what was recovered is on disk");
+        PlannedRead { position, segment, offset: place.offset, length: place.length }
+    })
+}
+
 /// Each entry of a group, where it can be read.
 fn entries(
-    disk: &(impl ReadDisk + Clone),
+    disk: &impl ReadDisk,
     recovery: &Recovery,
     id: GroupId,
     group: &RecoveredGroup,
 ) -> Vec<Option<Entry>> {
-    let reader = LogReader::new(disk.clone(), recovery.log_id);
-    let range = group.index.range(group.index.base().index.next(), group.last().index);
-    range
-        .map(|(position, place)| {
-            let segment = place.segment.expect("what was recovered is on disk");
-            let read = PlannedRead { position, segment, offset: place.offset, length: place.length };
+    let reader = LogReader::new(disk, recovery.log_id);
+    planned_reads(group)
+        .map(|read| {
+            let position = read.position;
             let plan = ReadPlan { group: id, reads: vec![read], tail: Vec::new() };
             let mut read = reader.read(&plan).ok()?;
             let entry = read.pop().expect("one entry was asked for");
@@ -156,12 +156,13 @@ fn entries(
 }
 
 fn read_group(
-    disk: &(impl ReadDisk + Clone),
+    disk: &impl ReadDisk,
     recovery: &Recovery,
     id: GroupId,
     group: &RecoveredGroup,
 ) -> Option<ModelGroup> {
-    let entries = entries(disk, recovery, id, group).into_iter().collect::<Option<_>>()?;
+    let plan = ReadPlan { group: id, reads: planned_reads(group).collect(), tail: Vec::new() };
+    let entries = LogReader::new(disk, recovery.log_id).read(&plan).ok()?;
     Some(ModelGroup { hard_state: group.hard_state, start: group.start.clone(), entries })
 }
 

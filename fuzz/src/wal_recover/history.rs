@@ -4,8 +4,8 @@ use bytes::Bytes;
 use kotoba_db_cluster::{
     raft::{Configuration, HardState, Index, Position, ReplicaId, SnapshotMeta, Term, WriteFault},
     storage::wal::{
-        Entry, EntryKind, GroupId, GroupWrite, LogId, MemDisk, OpenError, Recovery, WalOptions, WalWriter,
-        WriteError, codec::SEGMENT_BYTES_MIN, prepare_spare,
+        Entry, EntryKind, GroupId, GroupWrite, LogId, MemDisk, OpenError, ReadDisk as _, Recovery,
+        WalOptions, WalWriter, WriteError, codec::SEGMENT_BYTES_MIN, prepare_spare,
     },
 };
 
@@ -115,7 +115,11 @@ impl Log<'_, '_> {
     fn take_up(&mut self, recovery: &Recovery) {
         let allowed = [&self.acknowledged, &self.attempted];
         // Read what the files hold now, though the power may have failed in the last step of opening.
-        let found = check::sound(&self.disk.copy().crash(|n| n - 1), recovery, &allowed, &self.promises);
+        let copy = self.disk.list().is_err().then(|| self.disk.copy().crash(|n| n - 1));
+        let found = match &copy {
+            Some(copy) => check::sound(copy, recovery, &allowed, &self.promises),
+            None => check::sound(&self.disk, recovery, &allowed, &self.promises),
+        };
         self.promises.clear();
         self.situations.reach_if(recovery.torn.is_some(), "a torn tail cut");
         self.acknowledged = found;

@@ -2,7 +2,7 @@
 
 use super::{engines::Engine, machines::MachineName, program, subject::Subject};
 use crate::{
-    hosts,
+    hosts, log,
     madsim::outcome::{EXPECTED, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
     profile::{Scale, Setup},
     situations::{Probe, Situation},
@@ -13,6 +13,19 @@ use crate::{
 const SHORT_FACTOR: u64 = 10;
 /// Short runs end before these happen.
 const NOT_IN_SHORT_RUNS: [Situation; 2] = [Situation::ReadInherited, Situation::TornSegment];
+
+/// These need the highest feature level from the start.
+const NOT_IN_UPGRADES: [&str; 9] = [
+    "erasures-checked",
+    "feeds-compared",
+    "horizons-raised",
+    "hot-keys-contended",
+    "mistakes-refused",
+    "past-states-compared",
+    "reverts-committed",
+    "reverts-refused",
+    "searches-replayed",
+];
 
 /// Runs of the whole program with transactions have fewer faults of storage, and seldom other clients.
 const TRANSACTIONS_FACTOR: u64 = 12;
@@ -45,6 +58,9 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         Engine::World if subject.machine == Some(MachineName::Hosts) => {
             hosts::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }
+        Engine::World if subject.machine == Some(MachineName::Log) => {
+            log::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
+        }
         Engine::World => {
             let situations =
                 Situation::ALL.iter().filter_map(|&situation| world_threshold(subject, situation));
@@ -52,16 +68,13 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         }
         Engine::Madsim => {
             let factor = if subject.has_transactions() { TRANSACTIONS_FACTOR } else { 1 };
-            // Three in four upgrades begin without constraints and single writes, or without transactions.
+            // Two in five upgrades begin without constraints and single writes, or without transactions.
             let upgrade_factor = if subject.upgrade { 4 } else { 1 };
             let mut table = EXPECTED.map(|(name, seeds)| (name, seeds * factor)).to_vec();
             if !subject.has_transactions() && !subject.upgrade {
                 table.extend(EXPECTED_OF_DRILLS.map(|name| (name, 50)));
             }
-            // Search indexes and the change feed need a recent feature level from the start.
-            let is_drawn = |(name, _): &&(&str, u64)| {
-                !subject.upgrade || !["feeds-compared", "searches-replayed"].contains(name)
-            };
+            let is_drawn = |(name, _): &&(&str, u64)| !subject.upgrade || !NOT_IN_UPGRADES.contains(name);
             table.extend(
                 EXPECTED_OF_TRANSACTIONS
                     .iter()

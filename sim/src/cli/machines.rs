@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     choice::{Recorded, Recorder, Schedule, Source},
     history::nanos,
-    hosts,
+    hosts, log,
     machine::{Embedded, EmbeddedRegisters, ExactlyOnce, Graph, Registers, StateMachine, Upgrades},
     profile::Setup,
     report::{self, Heading},
@@ -38,6 +38,8 @@ pub(super) enum MachineName {
     Transactions,
     /// `Member` and `Host` through their public API, with their own scheduler.
     Hosts,
+    /// The write-ahead log alone, against a model.
+    Log,
 }
 
 impl MachineName {
@@ -50,6 +52,7 @@ impl MachineName {
             Self::Embedded => "embedded",
             Self::Transactions => "transactions",
             Self::Hosts => "hosts",
+            Self::Log => "log",
         }
     }
 
@@ -62,6 +65,7 @@ impl MachineName {
             Self::Embedded => machine::<ExactlyOnce<Embedded<EmbeddedRegisters>>>(),
             Self::Transactions => &Standalone(transactions::run),
             Self::Hosts => &Standalone(hosts::run),
+            Self::Log => &Standalone(log::run),
         }
     }
 }

@@ -16,6 +16,7 @@ use super::{
     coverage,
     engines::Engine,
     failure::{self, Failure},
+    guide::{Candidate, Guide},
     output::{self, Format},
     program,
     progress::Progress,
@@ -23,7 +24,8 @@ use super::{
     whole,
 };
 use crate::{
-    choice::{Seeded, Source},
+    choice::Source,
+    feedback,
     madsim::{launch::Build, outcome::Outcome},
     runner::cpu_time,
     sites::Sides,
@@ -45,6 +47,9 @@ pub(super) struct Arguments {
     /// Run each seed this often and count the fastest, to measure speed on a busy machine.
     #[arg(long, value_name = "RUNS", default_value = "1")]
     fastest_of: NonZeroUsize,
+    /// Guide the search: in place of every other seed, mutate a run that has reached a new pair of states.
+    #[arg(long, conflicts_with = "mutations")]
+    guided: bool,
     /// Fail unless these situations or faults are met, however few seeds run.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     require: Vec<String>,
@@ -65,6 +70,9 @@ pub(super) struct Report {
     events: u64,
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
+    /// The pairs of states that a guided search has seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pairs: Option<usize>,
     #[serde(flatten)]
     sides: Sides,
 }
@@ -96,15 +104,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
 pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<Report, CommandError> {
     let Arguments { subject, seeds: Seeds(seeds), .. } = arguments;
     let engine = subject.engine(&[])?;
-    let madsim = match engine {
-        Engine::World => subject.begin().map(|()| None)?,
-        Engine::Madsim => Some(whole::engine(subject, Build::Release)?),
-    };
-    let run_seed = |seed| match &madsim {
-        Some(madsim) => madsim.run(seed).map_err(CommandError::new),
-        None => {
+    match engine {
+        Engine::World => subject.begin()?,
+        Engine::Madsim => drop(whole::engine(subject, Build::Release)?),
+    }
+    let run_seed = |subject: &Subject, seed| match engine {
+        Engine::Madsim => whole::engine(subject, Build::Release)?.run(seed).map_err(CommandError::new),
+        Engine::World => {
             let runs = (0..arguments.fastest_of.get())
-                .map(|_| Outcome { seed, ..outcome_in_world(subject, Box::new(Seeded::new(seed))) });
+                .map(|_| Outcome { seed, ..outcome_in_world(subject, Box::new(subject.source(seed))) });
             let fastest = runs.min_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
             Ok(fastest.expect("there is at least one run"))
         }
@@ -117,16 +125,27 @@ pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<
             || (stops_early && locked(&tally).report.failures.len() >= FAILURES_MAX)
     };
     let pending = Mutex::new(seeds.clone().take_while(|seed| *seed == seeds.start || !is_over()));
+    let guide = Mutex::new(Guide::default());
     let work = || loop {
         let Some(seed) = locked(&pending).next() else { return Ok(()) };
-        let outcome = run_seed(seed)?;
-        locked(&tally).add(outcome);
+        if !arguments.guided {
+            let outcome = run_seed(subject, seed)?;
+            locked(&tally).add(subject, outcome);
+            continue;
+        }
+        let candidate = locked(&guide).choose(seed);
+        let Candidate { seed, mutations } = candidate.clone();
+        let subject = Subject { mutations, ..subject.clone() };
+        let (outcome, feedback) = feedback::record(|| run_seed(&subject, seed));
+        locked(&guide).learn(&candidate, &feedback);
+        locked(&tally).add(&subject, outcome?);
     };
     std::thread::scope(|scope| -> Result<(), CommandError> {
         let workers: Vec<_> = (0..arguments.jobs()).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().expect("panics of a run are caught"))
     })?;
-    Ok(tally.into_inner().unwrap_or_else(PoisonError::into_inner).concluded())
+    let report = tally.into_inner().unwrap_or_else(PoisonError::into_inner).concluded();
+    Ok(Report { pairs: arguments.guided.then(|| locked(&guide).pairs()), ..report })
 }
 
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -189,6 +208,7 @@ impl Arguments {
             subject,
             jobs,
             fastest_of: NonZeroUsize::MIN,
+            guided: false,
             require: Vec::new(),
             output: Format::Table,
         }
@@ -202,7 +222,6 @@ impl Arguments {
 
 /// What came of the seeds so far.
 struct Tally<'a> {
-    arguments: &'a Arguments,
     engine: Engine,
     expected: BTreeMap<&'a str, u64>,
     report: Report,
@@ -213,11 +232,13 @@ impl<'a> Tally<'a> {
     fn new(arguments: &'a Arguments, engine: Engine, progress: Progress) -> Self {
         let mut expected: BTreeMap<&str, u64> =
             coverage::thresholds(&arguments.subject, engine).into_iter().insert_all();
+        // Only every other run is a fresh seed.
+        expected.values_mut().filter(|_| arguments.guided).for_each(|seeds| *seeds *= 2);
         expected.extend(arguments.require.iter().map(|name| (name.as_str(), 0)));
-        Self { arguments, engine, expected, report: Report::default(), progress }
+        Self { engine, expected, report: Report::default(), progress }
     }
 
-    fn add(&mut self, outcome: Outcome) {
+    fn add(&mut self, subject: &Subject, outcome: Outcome) {
         let report = &mut self.report;
         report.seeds += 1;
         report.simulated_seconds += outcome.simulated_seconds;
@@ -231,7 +252,7 @@ impl<'a> Tally<'a> {
             }
         }
         if let Some(failure) = outcome.failure {
-            let command = |name: &str| self.arguments.subject.command(&format!("{name} {}", outcome.seed));
+            let command = |name: &str| subject.command(&format!("{name} {}", outcome.seed));
             report.failures.push(FailedSeed {
                 seed: outcome.seed,
                 check: failure.check,
@@ -278,6 +299,7 @@ fn print(report: &Report, format: Format) -> Result<(), CommandError> {
         lines.extend(met.map(|(name, count)| format!("  {count:>12}  {name}")));
         lines.push(String::new());
     }
+    lines.extend(report.pairs.map(|pairs| format!("{pairs} pairs of states")));
     let uncovered = if report.never_met.is_empty() { "" } else { ", but expected situations were never met" };
     lines.extend([
         format!(
@@ -310,7 +332,7 @@ mod tests {
         let mut tally = Tally::new(&arguments, engine, Progress::start("seeds", None));
         let met = tally.expected.keys().filter(|name| **name != absent);
         let situations = met.map(|name| ((*name).to_owned(), 1)).collect();
-        tally.add(Outcome { situations, ..Outcome::blank(0) });
+        tally.add(&arguments.subject, Outcome { situations, ..Outcome::blank(0) });
         tally.report.seeds = seeds;
         tally.concluded().never_met
     }

@@ -3,10 +3,12 @@
 //! The [world](crate::world) drives the engine below them in any order, and looks inside. This looks only at what the guide promises:
 //! outcomes, timeouts, and the commands that a state machine is given.
 
+mod contracts;
 mod faults;
 mod journal;
 mod process;
 mod recovery;
+mod refusals;
 mod requests;
 mod world;
 

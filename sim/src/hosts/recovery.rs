@@ -16,6 +16,8 @@ const POLL: TrueTime = 20 * MILLISECOND;
 
 impl World {
     pub(super) fn check_recovery(&mut self) -> Verdict {
+        // The longest fault ends.
+        self.run_until(self.now + 3_000 * MILLISECOND)?;
         self.served.clear();
         self.expect(Check::Liveness, TIMEOUT, Self::outage)?;
         self.expect(Check::Convergence, TIMEOUT, Self::lag)?;
@@ -28,6 +30,7 @@ impl World {
         if self.config.timing.hibernation.is_some() {
             self.expect(Check::Hibernation, TIMEOUT, Self::awake_replica)?;
         }
+        self.check_contracts()?;
         self.check_failover()?;
         self.check_refusals()
     }
@@ -112,14 +115,17 @@ impl World {
         members.into_iter().find(is_awake).map(|node| format!("member {} does not hibernate", node + 1))
     }
 
-    /// With fast disks and links and no lease, followers that hear of their leader's end do not wait for the election timeout.
-    fn check_failover(&mut self) -> Verdict {
-        let is_fast =
-            self.latency_max.max(self.task_time_max) <= MILLISECOND && self.config.timing.lease.is_none();
-        let is_sound = |node: &Node| {
+    /// Whether all processes run, and no fault is under way or waiting.
+    pub(super) fn is_healthy(&self) -> bool {
+        self.nodes.iter().all(|node: &Node| {
             node.isolated_until < self.now && node.life.as_ref().is_some_and(|life| life.is_sound(self.now))
-        };
-        let ([group], true) = (&self.groups[..], is_fast && self.nodes.iter().all(is_sound)) else {
+        })
+    }
+
+    /// Without a lease, followers that hear of their leader's end do not wait for the election timeout.
+    fn check_failover(&mut self) -> Verdict {
+        let ([group], true) = (&self.groups[..], self.config.timing.lease.is_none() && self.is_healthy())
+        else {
             return Ok(());
         };
         let has_majority = |leader: &usize| {

@@ -98,6 +98,7 @@ impl World {
         result: &Result<Option<Response<usize>>, RequestError>,
     ) -> Verdict {
         self.note(node, Kind::Client, format_args!("request {tag}: {result:?}"));
+        self.outcomes.push(result.as_ref().map(drop).map_err(Clone::clone));
         let fail = |check, what: &str| {
             Err(Violation::new(check, format!("request {tag} ends with {result:?}, {what}")))
         };

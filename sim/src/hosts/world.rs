@@ -10,7 +10,8 @@ use std::{
 
 use kotoba_db_cluster::{
     host::{
-        self, Action, Config, Disks, GroupConfig, Host, Member, ReplicaError, ReplicaId, Start, Storage, Task,
+        self, Action, Config, Disks, GroupConfig, Host, Member, ReplicaError, ReplicaId, RequestError, Start,
+        Storage, Task,
     },
     raft::{GroupId, LeaseKind, LeaseTerms, PeerId, Promise, RoleKind},
     storage::wal::{MemDisk, ReadDisk as _},
@@ -27,7 +28,7 @@ use crate::{
     choice::{Chooser, Topic},
     history::{TrueTime, nanos},
     situations::{Situation, Situations},
-    trace::{Detail, Kind, Line, Trace},
+    trace::{Kind, Trace},
     world::agenda::Agenda,
 };
 
@@ -60,7 +61,7 @@ pub(super) struct Life {
     /// Its clock begins at zero.
     began: TrueTime,
     wake: Option<TrueTime>,
-    tasks: usize,
+    pub(super) tasks: usize,
     pub(super) stalled_until: TrueTime,
     pub(super) is_stopping: bool,
     /// A flush is to fail, or the power.
@@ -103,8 +104,8 @@ pub(super) struct World {
     pub(super) faults: Vec<Fault>,
     pub(super) has_operators: bool,
     loss_permille: u32,
-    pub(super) latency_max: TrueTime,
-    pub(super) task_time_max: TrueTime,
+    latency_max: TrueTime,
+    task_time_max: TrueTime,
     pub(super) tags: Tag,
     pub(super) requests: BTreeMap<Tag, Request>,
     pub(super) refused: Vec<(GroupId, Tag)>,
@@ -113,6 +114,8 @@ pub(super) struct World {
     pub(super) served: BTreeSet<(GroupId, bool)>,
     /// How many commands each group had when the check of compaction began.
     pub(super) marks: BTreeMap<GroupId, usize>,
+    /// How the latest requests have ended.
+    pub(super) outcomes: Vec<Result<(), RequestError>>,
     polls: u64,
 }
 
@@ -164,6 +167,7 @@ impl World {
             removed: BTreeSet::new(),
             served: BTreeSet::new(),
             marks: BTreeMap::new(),
+            outcomes: Vec::new(),
             polls: 0,
         }
     }
@@ -177,18 +181,7 @@ impl World {
     }
 
     pub(super) fn note(&mut self, node: usize, kind: Kind, text: fmt::Arguments<'_>) {
-        if self.trace.is_read() {
-            let (host, text) = (Some(node as u32), text.to_string());
-            self.trace.line(Line {
-                at: self.now,
-                kind,
-                host,
-                from: None,
-                sent: None,
-                detail: Detail::None,
-                text,
-            });
-        }
+        self.trace.note(self.now, node as u32, kind, text);
     }
 
     /// Faults, and then the checks of a healed cluster.
@@ -197,7 +190,8 @@ impl World {
         self.agenda.plan(0, Event::Requests);
         self.agenda.plan(500 * MILLISECOND, Event::Fault);
         self.run_until(FAULTS_END)?;
-        self.loss_permille = 0;
+        // Packets also keep their order from now on.
+        (self.loss_permille, self.latency_max, self.task_time_max) = (0, 1, MILLISECOND);
         self.check_recovery()
     }
 
@@ -225,6 +219,7 @@ impl World {
                 .and_then(|life| life.wake.take_if(|at| *at == self.now))
                 .map(|_| node),
             Event::Packet { from, to, packet } => {
+                self.check_bad_packet(to, &packet)?;
                 let is_cut = [from, to].iter().any(|node| self.nodes[*node].isolated_until > self.now);
                 self.nodes[to].life.as_mut().filter(|_| !is_cut).map(|life| {
                     assert_eq!(
@@ -284,8 +279,11 @@ impl World {
         self.note(node, Kind::Process, format_args!("starts with {start:?}"));
         let mut config = self.config.clone();
         config.seed = self.choices.below(Topic::Seed, node as u32, 1 << 32);
-        let Node { life, disks, stores, lives, .. } = &mut self.nodes[node];
-        let disks = disks.take().expect("a node starts once after each end");
+        let disks = self.nodes[node].disks.take().expect("a node starts once after each end");
+        if self.nodes[node].lives == 1 {
+            self.check_wrong_start(node, &disks)?;
+        }
+        let Node { life, stores, lives, .. } = &mut self.nodes[node];
         let journal = |at: usize| Journal::open(&self.ledgers[at], stores.get(at));
         let opened = if self.groups.len() == 1 {
             Member::open(config, id, start, journal(0), disks, Duration::ZERO)

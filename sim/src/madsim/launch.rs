@@ -24,7 +24,8 @@ use super::{
 };
 use crate::{
     check::{Check, Violation},
-    choice::Schedule,
+    choice::{Mutations, Schedule},
+    feedback,
     profile::{Scale, Setup},
     sites::Sides,
 };
@@ -95,10 +96,16 @@ pub(crate) fn workspace() -> PathBuf {
 
 /// Cargo's options for the profile. Level 2 takes two fifths longer to build than level 1, and seeds take a third less time.
 /// A CI host runs too few to gain from that.
-fn profile_options() -> [String; 3] {
+fn profile_options() -> Vec<String> {
     let level = if env::var_os("CI").is_some() { "opt-level=1" } else { "opt-level=2" };
-    [level, "debug=false", "lto=\"off\""].map(|setting| format!("--config=profile.release.{setting}"))
+    let settings = [level, "debug=false", "lto=\"off\""].map(str::to_owned).into_iter();
+    let settings = settings.chain(UNOPTIMISED.map(|name| format!("package.{name}.opt-level=0")));
+    settings.map(|setting| format!("--config=profile.release.{setting}")).collect()
 }
+
+/// Large dependencies in which a simulated node spends little time.
+const UNOPTIMISED: [&str; 7] =
+    ["nom", "rayon", "regex", "tantivy", "tantivy-columnar", "tantivy-fst", "time"];
 
 /// The crates that change most often and finish last. They are compiled incrementally, and on all cores.
 const INCREMENTAL: [&str; 4] =
@@ -280,6 +287,12 @@ impl Engine {
         self
     }
 
+    /// The same with some of each seed's choices redrawn.
+    pub(crate) fn with_mutations(mut self, mutations: &Mutations) -> Self {
+        self.options.push(format!("--mutations={mutations}"));
+        self
+    }
+
     /// The same in three regions, in place of drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());
@@ -393,6 +406,7 @@ impl Engine {
         let last = output.stdout.rsplit(|&byte| byte == b'\n').find(|line| !line.is_empty());
         if let Some(Ok(outcome)) = last.map(serde_json::from_slice) {
             last.into_iter().flat_map(serde_json::from_slice).for_each(|sides: Sides| sides.merge());
+            last.into_iter().flat_map(serde_json::from_slice).for_each(feedback::merge);
             return Ok(Told { outcome, lines });
         }
         let quoted = lines[lines.len().saturating_sub(LINES_QUOTED)..].join("\n");
@@ -417,7 +431,10 @@ impl Engine {
         let script = format!(r#"ulimit -c 0; ulimit -S -t {}; exec "$0" "$@""#, self.cpu_seconds_max);
         let mut command = Command::new("/bin/sh");
         command.args(["-c", &script]).arg(&self.program);
-        command.arg(seed.to_string()).args(&self.options);
+        command
+            .arg(seed.to_string())
+            .args(&self.options)
+            .args(feedback::is_recording().then_some("--feedback"));
         command
     }
 

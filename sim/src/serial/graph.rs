@@ -20,9 +20,22 @@ pub(crate) enum Value {
     Integer(i64),
     /// A whole number, which equals the integer.
     Float(i64),
+    /// The number and a half.
+    Half(i64),
     Text(i64),
+    /// A text of the [`words`] of a number.
+    Words(i64),
     /// A list of one integer. Lists have no index rows.
     List(i64),
+}
+
+/// The digits of a positive number in bijective base 3, as words.
+pub(crate) fn words(number: i64) -> Vec<&'static str> {
+    let numbers = std::iter::successors(Some(number), |number| Some((number - 1) / 3));
+    numbers
+        .take_while(|number| *number > 0)
+        .map(|number| ["elk", "hen", "ox"][(number - 1) as usize % 3])
+        .collect()
 }
 
 impl Value {
@@ -37,6 +50,8 @@ impl fmt::Display for Value {
         match self {
             Self::Integer(number) => write!(f, "{number}"),
             Self::Float(number) => write!(f, "{number}.0"),
+            Self::Half(number) => write!(f, "{number}.5"),
+            Self::Words(number) => write!(f, "'{}'", words(*number).join(" ")),
             Self::Text(number) => write!(f, "'{number}'"),
             Self::List(number) => write!(f, "[{number}]"),
         }
@@ -133,7 +148,7 @@ impl Graph {
     }
 }
 
-/// A constraint on the nodes of a label.
+/// A constraint on the nodes of a label, or the relationships of a type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Constraint {
     Unique(Name, &'static [Name]),
@@ -142,7 +157,8 @@ pub(crate) enum Constraint {
 
 impl Constraint {
     pub(crate) fn holds(self, graph: &Graph) -> bool {
-        let nodes = |label| graph.nodes().filter(move |node| node.labels.contains(label));
+        // No label is also a type.
+        let nodes = |label| graph.entities.values().filter(move |node| node.labels.contains(label));
         match self {
             Self::NotNull(label, name) => nodes(label).all(|node| node.properties.contains_key(name)),
             Self::Unique(label, names) => {
@@ -156,11 +172,12 @@ impl Constraint {
 
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Unique(label, _) | Self::NotNull(label, _)) = *self;
+        let is_type = super::generator::TYPES.contains(&label);
+        let pattern = if is_type { format!("()-[n:{label}]-()") } else { format!("(n:{label})") };
         match *self {
-            Self::Unique(label, names) => {
-                write!(f, "FOR (n:{label}) REQUIRE (n.{}) IS UNIQUE", names.join(", n."))
-            }
-            Self::NotNull(label, name) => write!(f, "FOR (n:{label}) REQUIRE n.{name} IS NOT NULL"),
+            Self::Unique(_, names) => write!(f, "FOR {pattern} REQUIRE (n.{}) IS UNIQUE", names.join(", n.")),
+            Self::NotNull(_, name) => write!(f, "FOR {pattern} REQUIRE n.{name} IS NOT NULL"),
         }
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct Element {
 pub(crate) enum Selector {
     /// By element id.
     Elements(Vec<Element>),
+    /// By what `id()` has returned for each.
+    NumericIds(Vec<(Id, i64)>),
     /// An index seek, or a scan without a label or value.
     Like(Entity),
     /// A batch of index seeks.
@@ -27,6 +29,7 @@ impl Selector {
     pub(crate) fn cypher(&self, n: &str) -> String {
         match self {
             Self::Elements(elements) => by_element_id(&format!("({n})"), n, elements),
+            Self::NumericIds(ids) => by_numeric_id(&format!("({n})"), n, ids),
             // Other clients' nodes have neither labels nor ids.
             Self::Like(pattern) if *pattern == Entity::default() => {
                 format!("MATCH ({n}) WHERE {n}.id IS NOT NULL")
@@ -45,7 +48,8 @@ impl Selector {
     pub(crate) fn find(&self, graph: &Graph) -> Vec<Id> {
         let like = |pattern: Entity| graph.nodes().filter(move |node| node.matches(&pattern)).map(Entity::id);
         match self {
-            Self::Elements(elements) => existing(elements, graph).collect(),
+            Self::Elements(elements) => existing(elements.iter().map(|it| it.id), graph).collect(),
+            Self::NumericIds(ids) => existing(ids.iter().map(|it| it.0), graph).collect(),
             Self::Like(pattern) => like(pattern.clone()).collect(),
             Self::AnyOf(label, name, values) => {
                 values.iter().flat_map(|value| like(Entity::labelled(label).with(name, *value))).collect()
@@ -58,17 +62,25 @@ impl Selector {
 }
 
 fn by_element_id(pattern: &str, variable: &str, elements: &[Element]) -> String {
-    let cids = join(elements.iter().map(|element| format!("'{}'", element.cid)), ", ");
-    match elements {
-        [_] => format!("MATCH {pattern} WHERE elementId({variable}) = {cids}"),
+    seek(pattern, variable, "elementId", &Vec::from_iter(elements.iter().map(|it| format!("'{}'", it.cid))))
+}
+
+fn by_numeric_id(pattern: &str, variable: &str, ids: &[(Id, i64)]) -> String {
+    seek(pattern, variable, "id", &Vec::from_iter(ids.iter().map(|(_, id)| id.to_string())))
+}
+
+fn seek(pattern: &str, variable: &str, function: &str, keys: &[String]) -> String {
+    match keys {
+        [key] => format!("MATCH {pattern} WHERE {function}({variable}) = {key}"),
         _ => format!(
-            "UNWIND [{cids}] AS {variable}_id MATCH {pattern} WHERE elementId({variable}) = {variable}_id"
+            "UNWIND [{}] AS {variable}_id MATCH {pattern} WHERE {function}({variable}) = {variable}_id",
+            keys.join(", ")
         ),
     }
 }
 
-fn existing(elements: &[Element], graph: &Graph) -> impl Iterator<Item = Id> {
-    elements.iter().map(|element| element.id).filter(|id| graph.entities.contains_key(id))
+fn existing(ids: impl Iterator<Item = Id>, graph: &Graph) -> impl Iterator<Item = Id> {
+    ids.filter(|id| graph.entities.contains_key(id))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +132,10 @@ pub(crate) enum Pattern {
     /// The ends of paths of one or two relationships.
     Paths(Selector, Hop),
     RelationshipScan(Hop),
+    /// By type and value.
+    RelationshipSeek(Entity),
     RelationshipElements(Vec<Element>),
+    RelationshipNumericIds(Vec<(Id, i64)>),
 }
 
 /// One row of a `MATCH`.
@@ -142,7 +157,9 @@ impl Pattern {
             }
             Self::Paths(from, hop) => format!("{} MATCH (n){}(t)", from.cypher("n"), hop.cypher("", "*1..2")),
             Self::RelationshipScan(hop) => format!("MATCH (){}()", hop.cypher("t", "")),
+            Self::RelationshipSeek(like) => format!("MATCH ()-[t{like}]->()"),
             Self::RelationshipElements(elements) => by_element_id("()-[t]->()", "t", elements),
+            Self::RelationshipNumericIds(ids) => by_numeric_id("()-[t]->()", "t", ids),
         }
     }
 
@@ -174,7 +191,15 @@ impl Pattern {
             Self::RelationshipScan(hop) => {
                 graph.nodes().flat_map(|node| hop.follow(graph, node.id())).map(|(id, _)| alone(id)).collect()
             }
-            Self::RelationshipElements(elements) => existing(elements, graph).map(alone).collect(),
+            Self::RelationshipSeek(like) => {
+                graph.ends.keys().copied().filter(|id| graph.entities[id].matches(like)).map(alone).collect()
+            }
+            Self::RelationshipElements(elements) => {
+                existing(elements.iter().map(|it| it.id), graph).map(alone).collect()
+            }
+            Self::RelationshipNumericIds(ids) => {
+                existing(ids.iter().map(|it| it.0), graph).map(alone).collect()
+            }
         }
     }
 }

@@ -10,6 +10,8 @@ use super::{
 
 /// The parameter that names the operation which a statement belongs to.
 pub(crate) const OPERATION: &str = "op";
+/// A last column with the numeric id of the entity before it. The reference graph has no such ids.
+pub(crate) const NUMERIC_ID: &str = "numeric";
 const COUNTER: Name = "c";
 
 #[derive(Clone, Debug)]
@@ -25,6 +27,7 @@ pub(crate) enum Statement {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Projection {
     Whole,
+    WithNumericId,
     Property(Name),
     Count,
     /// A count that ends the read early.
@@ -117,6 +120,7 @@ impl Statement {
                 let start = if pattern.has_start() { "n.id, " } else { "" };
                 let end = match projection {
                     Projection::Whole => format!("RETURN {start}t"),
+                    Projection::WithNumericId => format!("RETURN {start}t, id(t) AS {NUMERIC_ID}"),
                     Projection::Property(name) => format!("RETURN {start}t.{name}"),
                     Projection::Count => "RETURN count(*)".to_owned(),
                     Projection::CountUpTo(limit) => format!("WITH t LIMIT {limit} RETURN count(*)"),
@@ -160,7 +164,7 @@ impl Projection {
             bindings.iter().map(|binding| start(binding) + &cell(&graph.entities[&binding.target])).collect()
         };
         match self {
-            Self::Whole => each(&Entity::to_string),
+            Self::Whole | Self::WithNumericId => each(&Entity::to_string),
             Self::Property(name) => {
                 each(&|entity| entity.properties.get(name).map_or("null".into(), Value::to_string))
             }

@@ -42,6 +42,19 @@ mod tests {
     };
 
     #[test]
+    fn busy_clients_raise_the_limit_of_steps() {
+        let mut world = World::<ExactlyOnce<Registers>>::new(Chooser::calm(), Scale::Drawn, Trace::hashing());
+        world.run();
+        let operation = world.clients.history.operations[0].clone();
+        for (operations, is_livelock) in [(200_000, false), (1_000, true)] {
+            world.clients.history.operations = vec![operation.clone(); operations];
+            world.steps = STEPS_MAX;
+            world.count_step();
+            assert_eq!(world.violation().is_some(), is_livelock);
+        }
+    }
+
+    #[test]
     fn a_timer_that_is_always_due_fails_the_run() {
         let mut world = World::<ExactlyOnce<Registers>>::new(Chooser::calm(), Scale::Drawn, Trace::hashing());
         // No process runs yet, so nothing resets this timer.

@@ -23,13 +23,19 @@ pub(super) type Share = (Workload, u32);
 
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
-    use MachineName::{Embedded, Graph, Hosts, Registers, Transactions, Upgrades};
+    use MachineName::{Embedded, Graph, Hosts, Log, Registers, Transactions, Upgrades};
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
         Layer::Raft | Layer::MultiRaft => {
             &[(World(Registers), 75), (World(Hosts), 10), (MadsimOperations, 15)]
         }
-        Layer::Log => &[(World(Registers), 45), (World(Embedded), 10), (MadsimOperations, 45)],
+        Layer::Log => &[
+            (World(Registers), 25),
+            (World(Log), 25),
+            (World(Embedded), 5),
+            (MadsimOperations, 35),
+            (MadsimTransactions, 10),
+        ],
         Layer::Host => &[(World(Embedded), 70), (World(Hosts), 30)],
         Layer::Placement => &[(World(Upgrades), 40), (MadsimOperations, 40), (MadsimUpgrade, 20)],
         Layer::Graph => &[
@@ -43,7 +49,7 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
             &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
         Layer::Node => {
-            &[(MadsimTransactions, 45), (MadsimOperations, 25), (MadsimOneNode, 25), (MadsimUpgrade, 5)]
+            &[(MadsimTransactions, 42), (MadsimOperations, 25), (MadsimOneNode, 23), (MadsimUpgrade, 10)]
         }
     }
 }

@@ -16,6 +16,7 @@ use madsim::{
     plugin::simulator, rand::Rng as _, runtime::Handle, task::NodeId as MachineId, time::TimeHandle,
 };
 use tokio::sync::{Notify, watch};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     certificates::{Certificates, tls_files},
@@ -30,7 +31,7 @@ use super::{
     transactions::leftovers::Stores,
     wire::Wires,
 };
-use crate::situations::Situation;
+use crate::{feedback, situations::Situation};
 
 const PORT: u16 = 7000;
 /// The event of a disk that was replaced by an empty one.
@@ -249,6 +250,7 @@ impl Cluster {
 
     /// The run goes on to something else: that is part of the trace, and counted nowhere.
     pub(super) fn tell(&self, class: &'static str, what: &str) {
+        feedback::visit(xxh3_64(class.as_bytes()));
         self.ears.hear(TimeHandle::current().elapsed(), "run", class, what.as_bytes());
         tracing::info!(target: "kotoba_sim", "{:?} {class}: {what}", TimeHandle::current().elapsed());
     }

@@ -14,7 +14,8 @@ use super::{
     run::{Nodes, Settings, run_on},
 };
 use crate::{
-    choice::Schedule,
+    choice::{Mutations, Schedule},
+    feedback::Feedback,
     madsim::{
         outcome::Outcome,
         scenarios::{FAULT_SECONDS, Scenario},
@@ -67,6 +68,12 @@ struct Arguments {
     /// Tell the choices that were made.
     #[arg(long)]
     tell_choices: bool,
+    /// Changes to the seed's choices.
+    #[arg(long)]
+    mutations: Option<Mutations>,
+    /// Tell the pairs of states that the run has passed through.
+    #[arg(long)]
+    feedback: bool,
 }
 
 #[derive(serde::Serialize)]
@@ -75,6 +82,8 @@ struct Printed<'a> {
     outcome: &'a Outcome,
     #[serde(flatten)]
     sides: Sides,
+    #[serde(flatten)]
+    feedback: Feedback,
 }
 
 /// Runs the program.
@@ -95,6 +104,8 @@ pub fn main() -> ExitCode {
         history,
         scheduled,
         tell_choices,
+        mutations,
+        feedback: tells_feedback,
     } = Arguments::parse();
     log_to_stderr();
     if let Some(mutant) = mutant
@@ -118,12 +129,13 @@ pub fn main() -> ExitCode {
     let settings = Settings { seed, setup, transactions, regions, schedule, history };
     let trial =
         availability.map(|scenario| Trial { scenario, seed, duration: Duration::from_secs(fault_seconds) });
-    let mut outcome =
-        run_on(Nodes { only_one: one_node, to_be_upgraded: upgrade, trial, scaling }, &settings);
+    let nodes = Nodes { only_one: one_node, to_be_upgraded: upgrade, trial, scaling };
+    let (mut outcome, feedback) = run_on(nodes, &settings, mutations.unwrap_or_default());
+    let feedback = if tells_feedback { feedback } else { Feedback::default() };
     if !tell_choices {
         outcome.choices = Schedule::default();
     }
-    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached() })
+    let line = serde_json::to_string(&Printed { outcome: &outcome, sides: Sides::reached(), feedback })
         .expect("texts and numbers always become JSON");
     if writeln!(io::stdout(), "{line}").is_err() {
         return ExitCode::from(2);

@@ -83,7 +83,7 @@ impl Profile {
     pub(super) fn draw(choices: &mut Chooser, setup: Setup, nodes: Nodes, transactions: bool) -> Self {
         let (mut profile, picker) = (Self::healthy(setup), &mut Picker(choices));
         profile.transactions = transactions;
-        profile.swarm = Swarm::draw(picker, transactions, setup.scale);
+        profile.swarm = Swarm::draw(picker, transactions, nodes.to_be_upgraded, setup.scale);
         let shared = &mut profile.shared;
         swarm::draw_faults(picker, shared, transactions);
         shared.election = picker.millis("election", &[200, 200, 300]);
@@ -110,7 +110,7 @@ impl Profile {
             profile.request_timeout = picker.millis("deadline", &[700, 700, 1_200, 2_500]);
         }
         if nodes.to_be_upgraded {
-            profile.first_level = upgrade::draw_level(picker.0);
+            profile.first_level = upgrade::draw_level(picker, transactions);
         }
         profile
     }

@@ -30,7 +30,8 @@ use super::{
 };
 use crate::{
     check::{Check, Violation},
-    choice::{Chooser, Keyed, Recorded, Recorder, Schedule, Source},
+    choice::{Chooser, Mutations, Recorded, Recorder, Schedule, Seeded, Source},
+    feedback::{self, Feedback},
     madsim::outcome::{Failure, Outcome},
     profile::{Scale, Setup},
 };
@@ -61,7 +62,7 @@ static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Runs a seed. Once only in a process: what a run leaves behind would change the next one.
 #[must_use]
 pub fn run(settings: &Settings) -> Outcome {
-    run_on(Nodes::default(), settings)
+    run_on(Nodes::default(), settings, Mutations::default()).0
 }
 
 /// How the nodes differ from those that are drawn.
@@ -75,7 +76,7 @@ pub(super) struct Nodes {
 }
 
 /// The same on other nodes.
-pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
+pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) -> (Outcome, Feedback) {
     let seed = settings.seed;
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -88,9 +89,10 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
     // A thread of its own: the first hash map of a thread decides how all of them iterate.
     let thread = thread::Builder::new().name("run".into()).stack_size(64 << 20);
     let own = settings.clone();
-    let running = thread.spawn(move || simulate(own, nodes, certificates));
+    let running = thread.spawn(move || feedback::record(|| simulate(own, mutations, nodes, certificates)));
     let run = running.expect("the system has a thread").join();
-    let (mut outcome, report) = run.unwrap_or_else(|_| (Outcome::blank(seed), Report::default()));
+    let ((mut outcome, report), feedback) =
+        run.unwrap_or_else(|_| ((Outcome::blank(seed), Report::default()), Feedback::default()));
     let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(PoisonError::into_inner));
     outcome.failure = match panics.into_iter().next() {
         Some(message) if message.contains(LIVELOCK) => Some(Violation::new(Check::Bounds, message).into()),
@@ -98,7 +100,7 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings) -> Outcome {
         None => report.failure,
     };
     outcome.cpu_seconds = cpu_seconds();
-    outcome
+    (outcome, feedback)
 }
 
 fn cpu_seconds() -> f64 {
@@ -108,14 +110,19 @@ fn cpu_seconds() -> f64 {
     seconds
 }
 
-fn simulate(settings: Settings, nodes: Nodes, certificates: Certificates) -> (Outcome, Report) {
+fn simulate(
+    settings: Settings,
+    mutations: Mutations,
+    nodes: Nodes,
+    certificates: Certificates,
+) -> (Outcome, Report) {
     let Settings { seed, setup, transactions, regions, schedule, history } = settings;
     Stream::seed_all(seed);
     // The first call asks pthread for the stack's size, which madsim refuses. Every statement would then map a new stack.
     stacker::remaining_stack();
     let source: Box<dyn Source> = match &schedule {
         Some(schedule) => Box::new(Recorded::new(schedule)),
-        None => Box::new(Keyed::new(seed)),
+        None => Box::new(Seeded::mutated(seed, mutations)),
     };
     let (recorder, notes) = Recorder::new(source);
     let mut choices = Chooser::new(recorder);

@@ -196,7 +196,6 @@ impl Stage {
                 .collect(),
         };
         if is_upgraded {
-            upgrade::begin(&self.cluster, dice, 3 * profile.shared.election);
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
         self.run_rounds(&chaos, workload.as_ref()).await;
@@ -261,7 +260,16 @@ impl Stage {
             false_alarms.begin();
             sleep(false_alarms::EPOCH / 2).await;
         }
+        let mut rounds = profile.swarm.rounds;
         if profile.first_level < FeatureLevel::CURRENT {
+            // The older level's own protocols need rounds too.
+            if workload.is_some() && profile.begins_with_transactions() {
+                for _ in 0..std::mem::replace(&mut rounds, 1) - 1 {
+                    self.run_round(chaos, workload).await;
+                    cluster.mend();
+                }
+            }
+            upgrade::begin(cluster, &self.run.dice, 3 * profile.shared.election);
             // The level rises only when all nodes meet, so these faults are short.
             for _ in (0..UPGRADE_ROUNDS_MAX).take_while(|_| !upgrade::has_risen(cluster)) {
                 self.run_round(chaos, workload).await;
@@ -275,7 +283,7 @@ impl Stage {
                 cluster.note("levels-raised-among-faults", "");
             }
         }
-        for _ in 0..profile.swarm.rounds {
+        for _ in 0..rounds {
             self.run_round(chaos, workload).await;
         }
         if let Some(workload) = workload {

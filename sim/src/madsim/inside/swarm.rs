@@ -18,8 +18,17 @@ pub(super) enum Feature {
     /// Clients that read and write registers. Every run without transactions has them.
     Registers,
     Constraints,
+    /// With constraints: they are on relationships.
+    RelationshipConstraints,
+    NumericIds,
+    /// Transactions wait for a write against what they have read.
+    Interference,
+    /// The history procedures, in place of all rounds but one.
+    History,
     Searches,
     WeakReads,
+    /// With weak reads: at the end, no node reaches another.
+    Isolation,
     SingleOperations,
     ChangeFeed,
     /// Rounds without writes, in which readers fence the graph.
@@ -37,15 +46,20 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 12] = [
+    const ODDS: [(Self, u64, u64); 17] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
+        (Self::RelationshipConstraints, 3, 0),
+        (Self::NumericIds, 4, 0),
+        (Self::Interference, 2, 0),
+        (Self::History, 9, 0),
         (Self::Searches, 5, 0),
         (Self::WeakReads, 5, 0),
+        (Self::Isolation, 3, 0),
         (Self::SingleOperations, 3, 0),
         (Self::ChangeFeed, 6, 0),
         (Self::ReadOnlyRounds, 5, 0),
-        (Self::HealthyRound, 8, 0),
+        (Self::HealthyRound, 7, 0),
         (Self::BareQuorum, 8, 4),
         (Self::AbandonedCommits, 10, 0),
         (Self::StorageDrills, 0, 2),
@@ -93,15 +107,33 @@ impl Picker<'_> {
 }
 
 impl Swarm {
-    pub(super) fn draw(picker: &mut Picker<'_>, has_transactions: bool, scale: Scale) -> Self {
+    pub(super) fn draw(
+        picker: &mut Picker<'_>,
+        has_transactions: bool,
+        is_upgraded: bool,
+        scale: Scale,
+    ) -> Self {
         let is_enabled = |&(feature, with, without): &(Feature, u64, u64)| {
             picker.one_in(&format!("{feature:?}"), if has_transactions { with } else { without })
         };
-        let features = Feature::ODDS.into_iter().filter(is_enabled).map(|(feature, ..)| feature).collect();
+        let mut features: BTreeSet<_> =
+            Feature::ODDS.into_iter().filter(is_enabled).map(|(it, ..)| it).collect();
+        let mut rounds = if scale == Scale::Benchmark { 100 } else { picker.pick("rounds", &[3, 3, 4]) };
+        // The change feed does not reach back beyond an upgrade.
+        if is_upgraded || scale == Scale::Benchmark {
+            features.remove(&Feature::History);
+        }
+        if features.contains(&Feature::History) {
+            // The feed does not tell which relationships a concurrent single write has ended. Registers must keep their past.
+            features.retain(|feature| {
+                !matches!(feature, Feature::SingleOperations | Feature::Registers | Feature::Isolation)
+            });
+            rounds = 1;
+        }
         Self {
             features,
-            rounds: if scale == Scale::Benchmark { 100 } else { picker.pick("rounds", &[3, 3, 4]) },
-            operations_per_round: picker.pick("operations", &[26, 21, 32]),
+            rounds,
+            operations_per_round: picker.pick("operations", &[28, 24, 32]),
             workers: picker.pick("workers", &[4, 3, 6]),
             coordinators: picker.pick("coordinators", &[3, 1, 2, 5]),
         }

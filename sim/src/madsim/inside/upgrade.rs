@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 use kotoba_db_cluster::{FeatureLevel, client::Client};
 use madsim::time::{TimeHandle, sleep};
 
-use super::{cluster::Cluster, dice::Dice, disk::End};
+use super::{cluster::Cluster, dice::Dice, disk::End, swarm::Picker};
 use crate::{
     check::{Check, Verdict, Violation},
-    choice::{Chooser, Topic},
+    choice::Topic,
     history::nanos,
 };
 
@@ -17,11 +17,11 @@ const RAISED: &str = "levels-raised";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-/// The level that a cluster begins with. Every other time it is that of release 0.1.
-pub(super) fn draw_level(choices: &mut Chooser) -> FeatureLevel {
-    let mut levels: Vec<u64> = (2..FeatureLevel::CURRENT.number()).map(u64::from).collect();
-    levels.splice(..0, vec![1; levels.len()]);
-    FeatureLevel::common(u32::try_from(choices.one_of(Topic::Profile, 2, &levels)).expect("a small number"))
+/// The level that a cluster begins with: often that of a release, and with transactions mostly one that has them.
+pub(super) fn draw_level(picker: &mut Picker<'_>, has_transactions: bool) -> FeatureLevel {
+    let released: &[u32] = if has_transactions { &[1, 1, 6, 6, 6] } else { &[1; 7] };
+    let levels = Vec::from_iter(released.iter().copied().chain(2..FeatureLevel::CURRENT.number()));
+    FeatureLevel::common(picker.pick("first level", &levels))
 }
 
 /// Upgrades every node at some time within `period`.

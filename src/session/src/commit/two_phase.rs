@@ -72,7 +72,7 @@ impl TwoPhaseCommit {
             })
             .await;
             drop(work);
-            if self.reads.size() > UNRENEWED_ENTITIES_MAX {
+            if self.reads.size() > bound!(UNRENEWED_ENTITIES_MAX, 4) {
                 self.manager.scheduler.discard(self.reads);
             }
         });
@@ -89,7 +89,8 @@ impl TwoPhaseCommit {
     ) {
         let (attempt, primary, start_ts) = (plan.attempt, plan.primary, plan.from);
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
-        let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > UNRENEWED_ENTITIES_MAX;
+        let is_long =
+            bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > bound!(UNRENEWED_ENTITIES_MAX, 4);
         // A short read set can still take many rounds to validate, if much was written since the start.
         let has_validated_more = AtomicBool::new(false);
         let is_large = can_stage && bytes > staging().window_bytes;

@@ -85,7 +85,7 @@ impl FeedReader {
     pub fn next_page(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
         Box::pin(async move {
             let (mut events, mut bytes) = (Vec::new(), 0);
-            while events.len() < bound!(PAGE_EVENTS, 2) && bytes < PAGE_BYTES {
+            while events.len() < bound!(PAGE_EVENTS, 2) && bytes < bound!(PAGE_BYTES, 512) {
                 if let Some(event) = self.feed.pop() {
                     bytes += event.change.after.len() + event.change.before.as_ref().map_or(0, Vec::len);
                     events.push(event);

@@ -322,8 +322,8 @@ impl Builder {
     async fn apply(&mut self, manager: &TransactionManager, batch: Batch) -> Result<(), Interruption> {
         let found = || batch.responses.iter().flat_map(|(_, response)| &response.found);
         // A deleted node may take many edges with it.
-        let is_large =
-            found().count() > ENTITIES_IN_PLACE || found().any(|found| found.deleted && found.edge.is_none());
+        let is_large = found().count() > bound!(ENTITIES_IN_PLACE, 2)
+            || found().any(|found| found.deleted && found.edge.is_none());
         let bytes_max = manager.budget.projection_bytes;
         let apply = move |feed: &mut ProjectionRefresher<ProjectionSink>| {
             feed.sink.allocated_ids.extend(batch.allocated_ids);

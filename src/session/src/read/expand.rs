@@ -72,7 +72,7 @@ impl Transaction {
             return self.page_of_hops(expansion, unread, resumed(after)?, bound!(PAGE)).await;
         }
         let is_keyed = !to.labels.is_empty() && !to.equal.is_empty() && self.write_set.is_empty();
-        if !is_keyed || expansion.from.len() > PROBED_NODES_MAX {
+        if !is_keyed || expansion.from.len() > bound!(PROBED_NODES_MAX, 2) {
             return self.page_of_hops(expansion, unread, self.first_parts(expansion), bound!(PAGE)).await;
         }
         let page = self.page_of_hops(expansion, unread, self.first_parts(expansion), bound!(PROBE)).await?;
@@ -91,11 +91,13 @@ impl Transaction {
         unread: Unread,
     ) -> Result<Option<Vec<Hop>>, ClusterError> {
         let seeks = self.everywhere(ReadOp::NodesLike(vec![values::filter(&expansion.to)]));
-        let limit = PROBED_NODES_MAX as u32;
+        let limit = bound!(PROBED_NODES_MAX, 2) as u32;
         let answers =
             self.ask(seeks.into_iter().map(|seek| PartitionRead { limit, ..seek }).collect()).await?;
         let (found, mut memory) = (answers.iter().flat_map(|answer| &answer.found), self.page_memory());
-        if found.clone().count() > PROBED_NODES_MAX || answers.iter().any(|answer| answer.resume.is_some()) {
+        if found.clone().count() > bound!(PROBED_NODES_MAX, 2)
+            || answers.iter().any(|answer| answer.resume.is_some())
+        {
             return Ok(None);
         }
         let mut far = found.map(|found| memory.node(found)).collect::<Result<Vec<_>, _>>()?;

@@ -44,7 +44,7 @@ impl Transaction {
             manager.estimate(Counted::Nodes(name)) > Some(0) || Box::pin(self.has_label(name)).await?;
         if is_used {
             let mut known = manager.known_labels.lock();
-            if known.len() >= KNOWN_LABELS_MAX {
+            if known.len() >= bound!(KNOWN_LABELS_MAX) {
                 known.clear();
             }
             known.insert(Arc::clone(name));

@@ -115,7 +115,8 @@ impl Reads {
             Some(repeated) => Some(repeated.savepoint()?),
             None => None,
         };
-        (self.keys.len() <= SAVED_PREDICATES_MAX).then(|| ReadSavepoint(self.keys.clone(), repeated))
+        (self.keys.len() <= bound!(SAVED_PREDICATES_MAX, 8))
+            .then(|| ReadSavepoint(self.keys.clone(), repeated))
     }
 
     pub(crate) fn roll_back_to(&mut self, ReadSavepoint(keys, savepoint): ReadSavepoint) {

@@ -125,7 +125,7 @@ impl RepeatedReads {
     /// `None` if the read set is too large to copy.
     pub(crate) fn savepoint(&self) -> Option<Savepoint> {
         let lengths = [self.others.len(), self.deferred.len()];
-        let is_small = self.nodes.values().map(BTreeMap::len).sum::<usize>() <= SAVED_NODES_MAX;
+        let is_small = self.nodes.values().map(BTreeMap::len).sum::<usize>() <= bound!(SAVED_NODES_MAX, 2);
         (is_small && self.lost.is_none()).then(|| Savepoint { nodes: self.nodes.clone(), lengths })
     }
 
@@ -189,7 +189,7 @@ impl RepeatedReads {
             let mut entities = 0;
             let fits = |read: &&Repeat| {
                 entities += read.entities;
-                entities - read.entities < REPEATED_ENTITIES_MAX
+                entities - read.entities < bound!(REPEATED_ENTITIES_MAX, 2)
             };
             let requests: Vec<PartitionRead> =
                 rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();

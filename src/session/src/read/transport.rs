@@ -447,13 +447,17 @@ impl TransactionManager {
             let bytes = Cell::new(0);
             let reserve = |more| {
                 bytes.set(bytes.get() + more);
-                if bytes.get() > BYTES_IN_PLACE { Err(ClusterError::NoLeader) } else { memory.hold(more) }
+                if bytes.get() > bound!(BYTES_IN_PLACE, 500) {
+                    Err(ClusterError::NoLeader)
+                } else {
+                    memory.hold(more)
+                }
             };
             open.retain(|(place, visit)| {
-                if bytes.get() <= BYTES_IN_PLACE {
+                if bytes.get() <= bound!(BYTES_IN_PLACE, 500) {
                     answers[*place] = visit.clone().answer(&**reads, reading, page_bytes, &reserve);
                 }
-                bytes.get() > BYTES_IN_PLACE
+                bytes.get() > bound!(BYTES_IN_PLACE, 500)
             });
         }
         if open.is_empty() {

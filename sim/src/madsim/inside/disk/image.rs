@@ -42,6 +42,24 @@ impl Disks {
         image
     }
 
+    /// A file outside the directory `except` that has some bytes.
+    pub(in super::super) fn find_file(
+        &self,
+        node: NodeId,
+        except: &str,
+        has: impl Fn(&[u8]) -> bool,
+    ) -> Option<String> {
+        self.with(node, |machine| {
+            let mut files = machine.names.iter().filter(|(path, _)| !path.starts_with(except));
+            let found = files.find(|(_, inode)| {
+                let contents = &machine.files[inode];
+                let mut bytes = vec![0; usize::try_from(contents.length()).expect("it is in memory")];
+                contents.read(0, &mut bytes).is_some() && has(&bytes)
+            });
+            found.map(|(path, _)| path.display().to_string())
+        })
+    }
+
     /// Whether a file survives any crash as it is.
     pub(in super::super) fn is_durable(&self, node: NodeId, path: &Path) -> bool {
         self.with(node, |machine| {

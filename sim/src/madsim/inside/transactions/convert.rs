@@ -11,17 +11,23 @@ use crate::serial::{
     generator::Known,
     graph::{self, Entity, ID, Id, describe, join},
     single::SingleWrite,
-    statement::{Change, Output},
+    statement::{Change, NUMERIC_ID, Output},
 };
 
 pub(super) fn output(records: &Records) -> Output {
-    let mut rows: Vec<_> = records.rows.iter().map(|row| join(row.iter().map(literal), ", ")).collect();
+    let columns = records.columns.len() - usize::from(has_numeric_ids(records));
+    let mut rows: Vec<_> =
+        records.rows.iter().map(|row| join(row[..columns].iter().map(literal), ", ")).collect();
     rows.sort();
     let count = |name| records.summary.counters.get(name).copied().unwrap_or_default();
     let growth = count("nodes-created") + count("relationships-created")
         - count("nodes-deleted")
         - count("relationships-deleted");
     Output { rows, growth }
+}
+
+fn has_numeric_ids(records: &Records) -> bool {
+    records.columns.last().is_some_and(|column| column == NUMERIC_ID)
 }
 
 fn literal(value: &Value) -> String {
@@ -43,14 +49,17 @@ fn literal(value: &Value) -> String {
 
 /// Adds the entities of a result.
 pub(super) fn discover(records: &Records, known: &mut Known) {
-    for value in records.rows.iter().flatten() {
-        let (known, properties, digest) = match value {
+    for (row, value) in records.rows.iter().flat_map(|row| row.iter().map(move |value| (row, value))) {
+        let (entities, properties, digest) = match value {
             Value::Node(node) => (&mut known.nodes, &node.properties, node.id.0),
             Value::Relationship(it) => (&mut known.relationships, &it.properties, it.id.0),
             _ => continue,
         };
         if let Some(&Value::Integer(id)) = properties.get(ID) {
-            known.insert(id, Cid::from_digest(digest).to_string());
+            entities.insert(id, Cid::from_digest(digest).to_string());
+            if let Some(&Value::Integer(numeric)) = row.last().filter(|_| has_numeric_ids(records)) {
+                known.numeric_ids.insert(id, numeric);
+            }
         }
     }
 }
@@ -59,6 +68,8 @@ fn wire(value: graph::Value) -> v1::Value {
     let kind = match value {
         graph::Value::Integer(number) => Wire::IntValue(number),
         graph::Value::Float(number) => Wire::FloatValue(f64::from(number as i32)),
+        graph::Value::Half(number) => Wire::FloatValue(f64::from(number as i32) + 0.5),
+        graph::Value::Words(number) => Wire::StringValue(graph::words(number).join(" ")),
         graph::Value::Text(number) => Wire::StringValue(number.to_string()),
         graph::Value::List(number) => {
             Wire::ArrayValue(v1::ArrayValue { items: vec![wire(graph::Value::Integer(number))] })

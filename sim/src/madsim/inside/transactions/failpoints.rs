@@ -39,6 +39,7 @@ use super::{
 };
 use crate::{
     choice::Topic,
+    feedback,
     history::{TrueTime, nanos},
 };
 
@@ -273,6 +274,10 @@ impl Failpoints {
 impl Probe for Failpoints {
     fn reach(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         work_limit::charge();
+        feedback::visit(match failpoint {
+            Failpoint::Before(step) => 2 * step as u64,
+            Failpoint::After(step) => 2 * step as u64 + 1,
+        });
         let injection = *lock(&self.injection);
         if failpoint == Failpoint::Before(Step::LeaderTimestamp) {
             lock(&self.timestamps).leader_asks(node(), group);

@@ -7,10 +7,12 @@ use kotoba_db_cluster::{
     placement::PartitionId,
     raft::Index,
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{schema::Schema, timestamps::Timestamps};
 use crate::{
-    check::{Check, Violation},
+    check::{Check, Verdict, Violation},
+    feedback,
     history::TrueTime,
     serial::{
         generator::Known,
@@ -82,6 +84,7 @@ pub(super) struct Journal {
 impl Journal {
     pub(super) fn count(&mut self, situation: &'static str) {
         *self.situations.entry(situation).or_default() += 1;
+        feedback::visit(xxh3_64(situation.as_bytes()));
     }
 
     pub(super) fn fail(&mut self, check: Check, what: String) {
@@ -126,12 +129,17 @@ impl Journal {
         ending
     }
 
+    /// The first violation that a worker saw.
+    pub(super) fn verdict(&self) -> Verdict {
+        self.violation.clone().map_or(Ok(()), Err)
+    }
+
     /// Joins the calls with their timestamps.
     ///
     /// # Errors
     /// A violation that a worker saw, or an answer that contradicts what was committed.
     pub(super) fn history(&self, timestamps: &Timestamps) -> Result<History, Violation> {
-        self.violation.clone().or_else(|| timestamps.violation.clone()).map_or(Ok(()), Err)?;
+        self.verdict().and(timestamps.violation.clone().map_or(Ok(()), Err))?;
         let mut operations = Vec::new();
         for call in &self.calls {
             operations.extend(call.operations(timestamps)?);

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     error::Error,
+    ops::ControlFlow,
     sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
@@ -12,7 +13,7 @@ use kotoba_db_cluster::{
     graph::{applied, transaction::left_of},
     placement::PartitionId,
     raft::GroupId,
-    storage::graph_store::{GraphStore as _, RedbStore},
+    storage::graph_store::{GraphStore as _, KeyRange, Order, ReadView as _, RedbStore},
     txn::Record,
 };
 use madsim::time::{TimeHandle, sleep};
@@ -34,6 +35,16 @@ impl Stores {
         let shown = Arc::new(store.clone());
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, Arc::downgrade(&shown));
         shown
+    }
+
+    /// Whether the key or the value of a row in a node's store has some bytes.
+    pub(super) fn has_row(&self, node: &str, has: impl Fn(&[u8]) -> bool) -> bool {
+        let (Some(store), mut is_found) = (self.of(node), false) else { return false };
+        let scanned = store.scan(&KeyRange::prefix(&[]), Order::Ascending, &mut |key, value| {
+            is_found |= has(key) || has(value);
+            ControlFlow::Continue(())
+        });
+        scanned.map(|()| is_found).expect("a healed store can be read")
     }
 
     fn of(&self, node: &str) -> Option<Arc<RedbStore>> {

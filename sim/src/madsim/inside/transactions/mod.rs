@@ -2,11 +2,14 @@
 //!
 //! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
 //! [`crate::serial`] replays the result. [`failpoints`] holds tasks at the steps of the protocol, and [`strikes`]
-//! aims faults at them. [`consumer`] follows the change feed and reads the past.
+//! aims faults at them. [`consumer`] follows the change feed and reads the past, and [`history`] changes it.
 
 mod consumer;
+mod contention;
 mod convert;
 mod failpoints;
+mod history;
+mod interference;
 mod journal;
 pub(super) mod leftovers;
 mod schema;
@@ -22,11 +25,13 @@ use std::{
 };
 
 use kotoba_db_cluster::{
+    QueryOptions,
     client::{Client, ClientOptions},
     placement::PartitionId,
     probe,
 };
 use madsim::{
+    plugin::simulator,
     runtime::NodeHandle,
     task::{JoinHandle, NodeId},
     time::sleep,
@@ -41,9 +46,11 @@ use super::{
     clients::{self, now},
     cluster::Cluster,
     overseer::Overseer,
-    profile::lock_timeout,
+    profile::{Profile, lock_timeout},
     scenario::Run,
     swarm::Feature,
+    verdict,
+    wire::Wires,
 };
 use crate::{
     check::{Check, Verdict, Violation},
@@ -110,17 +117,23 @@ impl Workload {
         if swarm.has(Feature::Constraints) && profile.begins_with_catalogue() {
             // On the empty graph, creation succeeds.
             workload.spawn(1, |worker| async move {
-                schema::change(&worker, worker.begin_turn().generator.constraint()).await;
+                schema::change(&worker, worker.begin_turn().generator.schema_constraint()).await;
             });
             workload.join().await;
         }
         if swarm.has(Feature::Searches) && profile.begins_with_search() {
-            workload.spawn(1, |worker| async move { schema::create_vector_indexes(&worker).await });
+            workload.spawn(1, |worker| async move { schema::create_search_indexes(&worker).await });
             workload.join().await;
         }
         if swarm.has(Feature::HealthyRound) && profile.begins_with_transactions() {
             workload.spawn(swarm.workers.into(), |worker| worker.work_for(HEALTHY_OPERATIONS));
             workload.join().await;
+            if profile.begins_with_search() {
+                let workers =
+                    Arc::<[_]>::from_iter(workload.workers.iter().map(|(_, worker)| worker.clone()));
+                workload.spawn(1, |_| contention::check(Arc::clone(&workers)));
+                workload.join().await;
+            }
             workload.replay()?;
         }
         workload.enter(Phase::Faults, Injection::Faults);
@@ -216,7 +229,7 @@ impl Workload {
     /// The first violation.
     pub(super) async fn check(
         mut self,
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
         observer: &Client,
     ) -> Result<BTreeMap<&'static str, u64>, Violation> {
         if self.first().profile.swarm.has(Feature::AbandonedCommits) {
@@ -227,15 +240,57 @@ impl Workload {
         self.spawn(1, |worker| async move { schema::settle(&worker).await });
         self.join().await;
         self.enter(Phase::Solo, Injection::Nothing);
-        self.spawn(1, |worker| async move {
-            worker.clone().work_for(SOLO_OPERATIONS).await;
-            worker.audit(&mut worker.begin_turn(), 1).await;
+        self.spawn(1, |worker| worker.work_for(SOLO_OPERATIONS));
+        self.join().await;
+        // Each coordinator has its own projection, indexes and caches.
+        let Profile { swarm, .. } = self.first().profile.clone();
+        let coordinators = swarm.coordinators.min(cluster.nodes().len()).min(swarm.workers.into());
+        self.spawn(coordinators, |worker| async move {
+            worker.audit(&mut worker.begin_turn(), 1 + coordinators as u64).await;
         });
         self.join().await;
+        if swarm.has(Feature::WeakReads) && swarm.has(Feature::Isolation) {
+            self.read_without_leaders(cluster, observer).await?;
+        }
         let commits = self.replay()?;
+        if swarm.has(Feature::History) {
+            self.spawn(1, |worker| history::run(worker, Arc::clone(cluster)));
+            self.join().await;
+            lock(&self.journal).verdict()?;
+        }
         let mut situations = std::mem::take(&mut lock(&self.journal).situations);
-        situations.insert("commits", commits);
+        *situations.entry("commits").or_default() += commits;
         Ok(situations)
+    }
+
+    /// A node with replicas of all partitions goes on serving eventual reads when it reaches no other.
+    async fn read_without_leaders(&mut self, cluster: &Cluster, observer: &Client) -> Verdict {
+        let (nodes, election) = (cluster.nodes(), self.first().profile.shared.election);
+        let placed =
+            observer.refresh().await.map(|it| it.partitions.iter().all(|row| row.nodes.len() == nodes.len()));
+        if placed != Ok(true) {
+            return Ok(());
+        }
+        let read = |worker: Worker| async move {
+            worker.read_with(&mut worker.begin_turn(), QueryOptions::eventual(None), None).await;
+        };
+        self.spawn(1, read);
+        self.join().await;
+        cluster.fault("nodes-isolated-for-weak-reads", "");
+        for (from, to) in
+            nodes.iter().flat_map(|from| nodes.iter().map(|to| (from.id, to.id))).filter(|(a, b)| a != b)
+        {
+            simulator::<Wires>().cut(from, to);
+        }
+        // Until a node notices that it is cut off, it may choose a projection that only the leaders can complete.
+        for phase in [Phase::Faults, Phase::Solo, Phase::Solo] {
+            lock(&self.journal).phase = phase;
+            sleep(election).await;
+            self.spawn(1, read);
+            self.join().await;
+        }
+        cluster.heal();
+        verdict::serves(observer).await.map_err(|failure| Violation::new(Check::Liveness, failure.message))
     }
 
     /// Leaders must clean up after dead coordinators without a reader's help, also while another partition is unavailable.

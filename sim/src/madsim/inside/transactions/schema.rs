@@ -18,7 +18,7 @@ use crate::{
     serial::{
         generator::CONSTRAINTS,
         history::{Ending, Fact, Lifetime, NEVER, Observation},
-        search::VectorIndex,
+        search::SearchIndex,
     },
 };
 
@@ -83,9 +83,9 @@ async fn run(worker: &Worker, text: &str) -> Result<Records, ClusterError> {
     outcome
 }
 
-/// Creates the vector indexes in a healthy cluster.
-pub(super) async fn create_vector_indexes(worker: &Worker) {
-    for text in VectorIndex::ALL.map(VectorIndex::definition) {
+/// Creates the search indexes in a healthy cluster.
+pub(super) async fn create_search_indexes(worker: &Worker) {
+    for text in SearchIndex::ALL.map(SearchIndex::definition) {
         if let Err(error) = run(worker, &text).await {
             worker.journal().fail(Check::Liveness, format!("{text}: {error}"));
         }

@@ -30,20 +30,35 @@ use crate::{
 /// How long a healed cluster may leave a write without an outcome.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
-    let own =
-        Entity::labelled("A").with(ID, Value::Integer(-Id::from(worker.number))).with("x", Value::Integer(0));
+/// The node that only this worker creates, again and again.
+fn own_node(worker: &Worker) -> Entity {
+    Entity::labelled("A").with(ID, Value::Integer(-Id::from(worker.number))).with("x", Value::Integer(0))
+}
+
+pub(super) fn draw(worker: &Worker, turn: &mut Turn) -> Option<SingleWrite> {
+    let own = own_node(worker);
     keep_causal(worker, &mut turn.generator.known);
-    let Some(write) = turn.generator.single_write(&own) else { return };
     // Another client may revive its node at any time, so nobody could tell which life the relationship belongs to.
-    if matches!(&write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id()) {
-        return;
-    }
+    let is_ambiguous = |write: &SingleWrite| matches!(write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id());
+    turn.generator.single_write(&own).filter(|write| !is_ambiguous(write))
+}
+
+pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
+    let (own, Some(write)) = (own_node(worker), draw(worker, turn)) else { return };
     let Some(cid) = send(worker, turn, write.clone()).await else { return };
     if matches!(&write, SingleWrite::CreateNode(node) if *node == own)
         && let Some(other) = turn.generator.node()
     {
         revive(worker, own, cid, other).await;
+    }
+}
+
+/// Deletes one of the focus's nodes. Its relationships end without versions.
+pub(super) async fn delete_node(worker: &Worker) {
+    let mut turn = worker.begin_turn();
+    keep_causal(worker, &mut turn.generator.known);
+    if let Some(node) = turn.generator.node() {
+        send(worker, &turn, SingleWrite::DeleteNode(node)).await;
     }
 }
 

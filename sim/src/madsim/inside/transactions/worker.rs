@@ -23,6 +23,7 @@ use super::{
         swarm::{Feature, Picker},
     },
     convert,
+    interference::{self, Interference},
     journal::{Call, Journal, Mode, Phase, Request},
     lock, schema, singles,
 };
@@ -31,7 +32,7 @@ use crate::{
     choice::Topic,
     history::{TrueTime, nanos},
     serial::{
-        generator::{self, Known, Theme},
+        generator::{self, Known, Repertoire, Theme},
         graph::Id,
         history::{Ending, Promise, Step},
         statement::{OPERATION, Statement, Write},
@@ -53,8 +54,7 @@ pub(super) struct Worker {
     pub(super) client: Client,
     pub(super) dice: Dice,
     pub(super) profile: Profile,
-    /// The seed of the generator's swarm.
-    swarm: u64,
+    repertoire: Repertoire,
     journal: Arc<Mutex<Journal>>,
 }
 
@@ -69,25 +69,37 @@ pub(super) struct Turn {
     last_write: Option<Write>,
     /// The entities in its results.
     found: Known,
+    pub(super) interference: Option<Interference>,
 }
 
 /// A statement to come. It is drawn when it is due, and so can name what the transaction has created.
 #[derive(Clone)]
-enum Planned {
+pub(super) enum Planned {
     Read,
     Write,
     UnrelatedWrite,
     Given(Statement),
+    /// The previous statement once more.
+    Again,
+    /// No statement: another transaction writes against the previous one.
+    Interference,
 }
 
 impl Worker {
     pub(super) fn new(number: u8, client: Client, run: &Run, journal: &Arc<Mutex<Journal>>) -> Self {
+        let has = |feature| run.profile.swarm.has(feature) && run.profile.begins_with_search();
+        let repertoire = Repertoire {
+            swarm: run.dice.with(|choices| Picker(choices).below("statements", 1 << 32)),
+            has_constraints: run.profile.swarm.has(Feature::Constraints),
+            constrains_relationships: has(Feature::Constraints) && has(Feature::RelationshipConstraints),
+            has_numeric_ids: has(Feature::NumericIds),
+        };
         Self {
             number,
             client,
             dice: run.dice.clone(),
             profile: run.profile.clone(),
-            swarm: run.dice.with(|choices| Picker(choices).below("statements", 1 << 32)),
+            repertoire,
             journal: Arc::clone(journal),
         }
     }
@@ -113,11 +125,11 @@ impl Worker {
         let id = journal.operations;
         let generator = Generator::new(
             Box::new(move |bound| worker.below(bound)),
+            self.repertoire,
             journal.focus,
             id,
             journal.known.clone(),
-        )
-        .in_swarm(self.swarm, self.has(Feature::Constraints));
+        );
         Turn {
             id,
             begun: now(),
@@ -126,10 +138,11 @@ impl Worker {
             steps: Vec::new(),
             last_write: journal.last_write.clone(),
             found: Known::default(),
+            interference: None,
         }
     }
 
-    fn has(&self, feature: Feature) -> bool {
+    pub(super) fn has(&self, feature: Feature) -> bool {
         self.profile.swarm.has(feature)
     }
 
@@ -183,6 +196,11 @@ impl Worker {
         if may_change_schema && is_about_constraints && turn.generator.one_in(6) {
             return self.change_schema(turn).await;
         }
+        let has_searches = self.has(Feature::Searches) && self.profile.begins_with_search();
+        if self.has(Feature::Interference) && phase != Phase::Solo && turn.id > 3 && turn.generator.one_in(3)
+        {
+            return interference::run(self, turn, has_searches).await;
+        }
         // Below that feature level, single writes have neither labels nor a causal order.
         if self.has(Feature::SingleOperations) && has_catalogue && turn.generator.one_in(2) {
             if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(8) {
@@ -193,7 +211,6 @@ impl Worker {
         if self.has(Feature::WeakReads) && turn.id > 3 && turn.generator.one_in(4) {
             return self.read_weakly(turn).await;
         }
-        let has_searches = self.has(Feature::Searches) && self.profile.begins_with_search();
         if has_searches && turn.id > 3 && turn.generator.one_in(2) {
             return self.search(turn).await;
         }
@@ -239,12 +256,12 @@ impl Worker {
 
     /// Creates or drops a constraint. Half of the creations race with the first write that breaks it.
     async fn change_schema(&self, turn: &mut Turn) {
-        let constraint = turn.generator.constraint();
-        if self.journal().schema.has(constraint) || turn.generator.one_in(2) {
+        let constraint = turn.generator.schema_constraint();
+        let races = !self.journal().schema.has(constraint) && turn.generator.one_in(2);
+        let Some(writes) = turn.generator.violation(constraint).filter(|_| races) else {
             return schema::change(self, constraint).await;
-        }
-        let [clears, breaks] =
-            turn.generator.violation(constraint).map(|write| Statement::Write(write, false));
+        };
+        let [clears, breaks] = writes.map(|write| Statement::Write(write, false));
         self.run(WAIT_TIMEOUT, |_| clears.clone()).await;
         let changing = async {
             self.pause(30).await;
@@ -257,11 +274,12 @@ impl Worker {
         }
     }
 
-    /// Searches and changes vectors, in snapshots that others overtake.
+    /// Searches and changes indexed values, in snapshots that others overtake.
     async fn search(&self, turn: &mut Turn) {
         let generator = &mut turn.generator;
+        let index = generator.search_index();
         let [search, again, write] =
-            [generator.search(), generator.search(), generator.vector_write()].map(Planned::Given);
+            [generator.search(), generator.search(), generator.indexed_write(index)].map(Planned::Given);
         let (mode, plan) = match generator.below(8) {
             0 => (Mode::AutoCommit, vec![search]),
             1 | 2 => (Mode::AutoCommit, vec![write]),
@@ -298,6 +316,11 @@ impl Worker {
             1 => (QueryOptions::eventual(Some(Duration::from_millis(turn.generator.below(400)))), None),
             _ => (QueryOptions::session(Bookmark::default()), Some(self.number)),
         };
+        self.read_with(turn, options, session).await;
+    }
+
+    /// `session` is this client at the session level.
+    pub(super) async fn read_with(&self, turn: &mut Turn, options: QueryOptions, session: Option<u8>) {
         let (parameters, statements) =
             (Map::from([(OPERATION.into(), Value::Integer(turn.id))]), 1 + turn.generator.below(3));
         let reading = async {
@@ -345,7 +368,7 @@ impl Worker {
     }
 
     /// Returns whether the transaction was acknowledged.
-    async fn transact(&self, turn: &mut Turn, mode: Mode, plan: Vec<Planned>) -> bool {
+    pub(super) async fn transact(&self, turn: &mut Turn, mode: Mode, plan: Vec<Planned>) -> bool {
         let outcome = within(turn.patience, self.converse(turn, mode, plan)).await;
         let steps = std::mem::take(&mut turn.steps);
         let describe = || {
@@ -411,6 +434,20 @@ impl Worker {
         for id in found.nodes.keys().chain(found.relationships.keys()) {
             journal.discovered.entry(*id).or_insert_with(now);
         }
+        for (id, numeric) in &found.numeric_ids {
+            if let Some(other) =
+                journal.known.numeric_ids.insert(*id, *numeric).filter(|other| other != numeric)
+            {
+                journal
+                    .fail(Check::Invariant, format!("entity {id} has the numeric ids {other} and {numeric}"));
+            }
+        }
+        // JavaScript can hold the ids that Cypher allocates. Those of single writes are derived.
+        if let Some(id) =
+            found.numeric_ids.values().find(|id| **id >= 1 << 53 && !self.has(Feature::SingleOperations))
+        {
+            journal.fail(Check::Invariant, format!("the numeric id {id} is not allocated"));
+        }
         journal.known.nodes.extend(found.nodes.clone());
         journal.known.relationships.extend(found.relationships.clone());
     }
@@ -454,6 +491,15 @@ impl Turn {
                 }
                 Planned::UnrelatedWrite => Statement::Write(self.generator.unrelated_write(), true),
                 Planned::Given(statement) => statement,
+                Planned::Again => self.steps.last().expect("it follows a statement").0.clone(),
+                Planned::Interference => {
+                    if let Some((interference, (statement, _))) =
+                        self.interference.take().zip(self.steps.last())
+                    {
+                        interference.with(statement).await;
+                    }
+                    continue;
+                }
             };
             // The reference graph cannot go on with the relationships of a deleted node.
             let is_last = matches!(statement, Statement::Write(Write::Delete { detaches: false, .. }, _));

@@ -4,6 +4,8 @@
 //! which fixes most of their choices: the same label, value, node and access path. Each run also leaves out some alternatives of
 //! some choices altogether (swarm testing), which makes the others more frequent.
 
+mod aimed;
+
 use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -11,20 +13,25 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{
     graph::{Constraint, Entity, ID, Id, Name, Value},
     pattern::{Direction, Element, Hop, Pattern, Selector},
-    search::{self, Search, VECTOR, VectorIndex},
+    search::{self, Search, SearchIndex, TEXT, VECTOR},
     single::SingleWrite,
     statement::{self, Change, Projection, Statement, Write},
 };
 
 const LABELS: [Name; 3] = ["A", "B", "C"];
 /// One is a prefix of the other.
-const TYPES: [Name; 2] = ["R", "RS"];
+pub(super) const TYPES: [Name; 2] = ["R", "RS"];
 const NAMES: [Name; 2] = ["x", "y"];
-const VALUES: [Value; 5] =
-    [Value::Integer(0), Value::Integer(1), Value::Integer(2), Value::Text(1), Value::List(1)];
-/// One for each label.
-pub(crate) const CONSTRAINTS: [Constraint; 3] =
-    [Constraint::Unique("A", &["x"]), Constraint::Unique("B", &NAMES), Constraint::NotNull("C", "x")];
+const VALUES: [Value; 6] =
+    [Value::Integer(0), Value::Integer(1), Value::Integer(2), Value::Text(1), Value::List(1), Value::Half(1)];
+/// One for each label, and then for each type.
+pub(crate) const CONSTRAINTS: [Constraint; 5] = [
+    Constraint::Unique("A", &["x"]),
+    Constraint::Unique("B", &NAMES),
+    Constraint::NotNull("C", "x"),
+    Constraint::Unique("R", &["x"]),
+    Constraint::NotNull("RS", "x"),
+];
 /// The number of nodes, and of relationships, that a run's graph hovers around.
 const SIZES: [u64; 4] = [9, 3, 3, 5];
 /// Odd, so that first ids have both parities.
@@ -35,6 +42,8 @@ const IDS_PER_OPERATION: Id = 101;
 pub(crate) struct Known {
     pub(crate) nodes: BTreeMap<Id, String>,
     pub(crate) relationships: BTreeMap<Id, String>,
+    /// What `id()` has returned.
+    pub(crate) numeric_ids: BTreeMap<Id, i64>,
 }
 
 /// What the operations of a focus are mostly about.
@@ -48,48 +57,44 @@ pub(crate) enum Theme {
 }
 
 impl Theme {
-    const WEIGHTED: [Self; 8] = {
-        use Theme::{Constraints, Elements, Nodes, Relationships};
-        [Nodes, Nodes, Relationships, Relationships, Relationships, Elements, Constraints, Constraints]
+    const WEIGHTED: [Self; 6] = {
+        use Theme::{Elements, Nodes, Relationships};
+        [Nodes, Nodes, Relationships, Relationships, Relationships, Elements]
     };
     const WITH_CONSTRAINTS: [Self; 4] =
         [Self::Constraints, Self::Constraints, Self::Constraints, Self::Nodes];
+}
+
+/// What the statements of a run may use.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Repertoire {
+    /// Decides which alternatives this run has. Zero: all.
+    pub(crate) swarm: u64,
+    pub(crate) has_constraints: bool,
+    /// The constraints are those of the types.
+    pub(crate) constrains_relationships: bool,
+    pub(crate) has_numeric_ids: bool,
 }
 
 /// Draws the parts of one operation.
 pub(crate) struct Generator<R> {
     /// Returns a number below its argument.
     random: R,
-    /// Decides which alternatives this run has. Zero: all.
-    swarm: u64,
-    themes: &'static [Theme],
+    repertoire: Repertoire,
     focus: u64,
     next_id: Id,
     pub(crate) known: Known,
 }
 
 impl<R: FnMut(u64) -> u64> Generator<R> {
-    pub(crate) fn new(random: R, focus: u64, operation: Id, known: Known) -> Self {
-        Self {
-            random,
-            swarm: 0,
-            themes: &Theme::WEIGHTED,
-            focus,
-            next_id: operation * IDS_PER_OPERATION,
-            known,
-        }
-    }
-
-    /// The same with the alternatives of one run.
-    pub(crate) fn in_swarm(self, swarm: u64, has_constraints: bool) -> Self {
-        let themes: &[_] = if has_constraints { &Theme::WITH_CONSTRAINTS } else { &Theme::WEIGHTED[..6] };
-        Self { swarm, themes, ..self }
+    pub(crate) fn new(random: R, repertoire: Repertoire, focus: u64, operation: Id, known: Known) -> Self {
+        Self { random, repertoire, focus, next_id: operation * IDS_PER_OPERATION, known }
     }
 
     /// Whether this run has an alternative. It has all alternatives of a third of the topics, and half of the others'.
     fn allows(&self, topic: &str, alternative: u64) -> bool {
-        let key = xxh3_64_with_seed(topic.as_bytes(), self.swarm);
-        self.swarm == 0
+        let key = xxh3_64_with_seed(topic.as_bytes(), self.repertoire.swarm);
+        self.repertoire.swarm == 0
             || key.is_multiple_of(3)
             || xxh3_64_with_seed(&alternative.to_le_bytes(), key) & 1 == 0
     }
@@ -127,9 +132,11 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     pub(crate) fn theme(&self) -> Theme {
-        let in_turn = self.themes.iter().copied().cycle().skip(self.focus as usize % self.themes.len());
+        let themes: &[_] =
+            if self.repertoire.has_constraints { &Theme::WITH_CONSTRAINTS } else { &Theme::WEIGHTED };
+        let in_turn = themes.iter().copied().cycle().skip(self.focus as usize % themes.len());
         let is_allowed = |theme: &Theme| *theme == Theme::Constraints || self.allows("theme", *theme as u64);
-        in_turn.take(self.themes.len()).find(is_allowed).unwrap_or(Theme::Nodes)
+        in_turn.take(themes.len()).find(is_allowed).unwrap_or(Theme::Nodes)
     }
 
     fn label(&mut self) -> Name {
@@ -139,7 +146,15 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     /// The index of a label, and of its constraint.
     pub(crate) fn constraint(&mut self) -> usize {
         let lists: [&[usize]; 4] = [&[0, 0, 1, 2], &[0], &[0, 1], &[1, 2]];
-        self.focused("label", lists[(self.swarm >> 8) as usize % lists.len()])
+        self.focused("label", lists[(self.repertoire.swarm >> 8) as usize % lists.len()])
+    }
+
+    /// The index of a constraint to create or drop.
+    pub(crate) fn schema_constraint(&mut self) -> usize {
+        match self.repertoire.constrains_relationships {
+            true => LABELS.len() + self.focused("type", &[0, 1]),
+            false => self.constraint(),
+        }
     }
 
     fn name(&mut self) -> Name {
@@ -185,7 +200,12 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     pub(crate) fn new_relationship(&mut self) -> Entity {
-        Entity::labelled(self.focused("type", &TYPES)).with(ID, Value::Integer(self.id()))
+        let plain = Entity::labelled(self.focused("type", &TYPES)).with(ID, Value::Integer(self.id()));
+        if self.repertoire.constrains_relationships || self.one_in(2) {
+            self.with_value(plain)
+        } else {
+            plain
+        }
     }
 
     /// Rendezvous hashing: clients that know slightly different entities still choose the same one.
@@ -207,7 +227,19 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn elements(&mut self) -> Selector {
-        Selector::Elements((0..self.any(&[1, 1, 1, 3])).filter_map(|_| self.node()).collect())
+        let nodes = Vec::from_iter((0..self.any(&[1, 1, 1, 3])).filter_map(|_| self.node()));
+        self.numeric_ids(&nodes).map_or(Selector::Elements(nodes), Selector::NumericIds)
+    }
+
+    /// Mostly, if the ids of all are known.
+    fn numeric_ids(&mut self, elements: &[Element]) -> Option<Vec<(Id, i64)>> {
+        let ids =
+            elements.iter().map(|element| Some((element.id, *self.known.numeric_ids.get(&element.id)?)));
+        ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty() && !self.one_in(4))
+    }
+
+    fn whole(&self) -> Projection {
+        if self.repertoire.has_numeric_ids { Projection::WithNumericId } else { Projection::Whole }
     }
 
     fn selector(&mut self) -> Selector {
@@ -257,25 +289,33 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
     }
 
     fn is_about_relationships(&mut self) -> bool {
-        (self.theme() == Theme::Relationships) != self.one_in(8)
+        let constrained = self.repertoire.constrains_relationships.then_some(Theme::Constraints);
+        [Some(Theme::Relationships), constrained].contains(&Some(self.theme())) != self.one_in(8)
     }
 
     fn relationships(&mut self) -> Pattern {
-        match self.focused("access path", &[0, 1, 2, 2]) {
+        match self.focused("access path", &[0, 1, 2, 2, 3]) {
             0 => Pattern::RelationshipScan(self.hop()),
-            1 => Pattern::RelationshipElements(
-                (0..self.any(&[1, 1, 3])).filter_map(|_| self.relationship()).collect(),
-            ),
+            1 => {
+                let named = Vec::from_iter((0..self.any(&[1, 1, 3])).filter_map(|_| self.relationship()));
+                let by_id = self.numeric_ids(&named);
+                by_id.map_or(Pattern::RelationshipElements(named), Pattern::RelationshipNumericIds)
+            }
+            3 => {
+                let kind = self.focused("type", &TYPES);
+                Pattern::RelationshipSeek(self.with_value(Entity::labelled(kind)))
+            }
             _ => Pattern::Relationships(self.selector(), self.hop()),
         }
     }
 
     pub(crate) fn read(&mut self) -> Statement {
-        let pattern = match (self.is_about_relationships(), self.alternative("traversal", &[4, 1, 2, 1])) {
+        let pattern = match (self.is_about_relationships(), self.alternative("traversal", &[4, 1, 2, 1, 1])) {
             (false, _) => Pattern::Nodes(self.selector()),
             (true, 0) => self.relationships(),
             (true, 1) => Pattern::Neighbours(self.selector(), self.hop(), Entity::default()),
             (true, 2) => Pattern::Neighbours(self.selector(), self.hop(), Entity::labelled(self.label())),
+            (true, 3) => Pattern::Neighbours(self.selector(), self.hop(), self.merged()),
             (true, _) => Pattern::Paths(self.selector(), self.hop()),
         };
         self.read_of(pattern)
@@ -287,88 +327,9 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         self.read_of(Pattern::Relationships(nodes, Hop { direction, types: Vec::new() }))
     }
 
-    /// Mostly a read of what a write has changed.
-    pub(crate) fn read_after(&mut self, write: Option<&Write>) -> Statement {
-        match write.filter(|_| !self.one_in(3)) {
-            Some(write) => {
-                let pattern = self.affected_by(write);
-                self.read_of(pattern)
-            }
-            None => self.read(),
-        }
-    }
-
-    /// Now and then a second change of what a write has changed.
-    pub(crate) fn write_after(&mut self, write: Option<&Write>) -> Write {
-        match write.filter(|_| self.one_in(3)).map(|write| self.affected_by(write)) {
-            Some(pattern @ (Pattern::Nodes(_) | Pattern::Neighbours(..) | Pattern::Paths(..))) => {
-                Write::Update { pattern, limit: 2, change: self.change() }
-            }
-            Some(pattern) => Write::Update { pattern, limit: 2, change: self.set() },
-            None => self.write(),
-        }
-    }
-
-    /// A pattern that matches a write's entities as they were before it, or as they are after it.
-    fn affected_by(&mut self, write: &Write) -> Pattern {
-        let mut like = match write {
-            Write::Update { pattern: Pattern::Nodes(Selector::Like(like)), .. }
-            | Write::Delete { pattern: Pattern::Nodes(Selector::Like(like)), .. }
-            | Write::Merge { pattern: like, .. } => like.clone(),
-            Write::Update { pattern: Pattern::Nodes(_), .. }
-            | Write::Delete { pattern: Pattern::Nodes(_), .. } => {
-                let label = self.label();
-                self.with_values(Entity::labelled(label))
-            }
-            Write::Update { pattern, .. } | Write::Delete { pattern, .. } => return pattern.clone(),
-            Write::Create { nodes, relationships, .. } if !relationships.is_empty() && self.one_in(2) => {
-                let end = Entity::default().with(ID, Value::Integer(nodes[self.below(2) as usize].id()));
-                return self.traversal(Selector::Like(end));
-            }
-            Write::Create { nodes, .. } => nodes[0].clone(),
-            Write::Link { from, to, .. } => {
-                let end = self.any(&[from, to]).clone();
-                return self.traversal(end);
-            }
-        };
-        let mut name = self.name();
-        if let Write::Update { change, .. }
-        | Write::Create { change: Some(change), .. }
-        | Write::Merge { change: Some(change), .. } = write
-        {
-            if let Change::Set(changed, _) = change {
-                name = changed;
-            }
-            if self.one_in(2) {
-                change.apply(&mut like, 0);
-            }
-        }
-        let label = like.labels.first().copied().unwrap_or_else(|| self.label());
-        let value = like.properties.get(name).copied();
-        match (self.below(8), value, write) {
-            (0..2, _, Write::Update { pattern, .. } | Write::Delete { pattern, .. }) => pattern.clone(),
-            (0..4, Some(value), _) => {
-                Pattern::Nodes(Selector::Like(Entity::labelled(label).with(name, value)))
-            }
-            (4 | 5, Some(value), _) => {
-                Pattern::Nodes(Selector::AnyOf(label, name, vec![value, self.any(&VALUES)]))
-            }
-            (7, ..) => Pattern::Nodes(Selector::Like(Entity::default())),
-            _ => Pattern::Nodes(Selector::Like(Entity::labelled(label))),
-        }
-    }
-
-    fn traversal(&mut self, from: Selector) -> Pattern {
-        match self.below(4) {
-            0 | 1 => Pattern::Relationships(from, self.hop()),
-            2 => Pattern::Neighbours(from, self.hop(), Entity::default()),
-            _ => Pattern::Paths(from, self.hop()),
-        }
-    }
-
     fn read_of(&mut self, pattern: Pattern) -> Statement {
         let projection = match self.alternative("projection", &[5, 2, 2, 1]) {
-            0 => Projection::Whole,
+            0 => self.whole(),
             1 => Projection::Property(self.name()),
             2 => Projection::Count,
             _ => Projection::CountUpTo(self.any(&[1, 2])),
@@ -376,20 +337,29 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         Statement::Read(pattern, projection)
     }
 
-    pub(crate) fn search(&mut self) -> Statement {
-        let index = self.focused("vector index", &VectorIndex::ALL);
-        Statement::Search(Search { index, count: self.any(&[1, 2, search::ALL, search::ALL]) })
+    pub(crate) fn search_index(&mut self) -> SearchIndex {
+        self.focused("search index", &SearchIndex::ALL)
     }
 
-    /// Sets or removes the vectors of some entities that an index covers.
-    pub(crate) fn vector_write(&mut self) -> Statement {
-        let pattern = match self.focused("vector index", &VectorIndex::ALL) {
-            VectorIndex::Nodes(label) => Pattern::Nodes(Selector::Parity(label, self.any(&[0, 1]))),
-            VectorIndex::Relationships(kind) => {
-                Pattern::RelationshipScan(Hop { direction: Direction::Out, types: vec![kind] })
+    pub(crate) fn search(&mut self) -> Statement {
+        let (index, count) = (self.search_index(), self.any(&[1, 2, search::ALL, search::ALL]));
+        // One word, or two different ones.
+        Statement::Search(Search { index, count, words: self.any(&[1, 2, 3, 5, 9]) })
+    }
+
+    /// Sets or removes the indexed values of some entities.
+    pub(crate) fn indexed_write(&mut self, index: SearchIndex) -> Statement {
+        let (parity, number) = (self.any(&[0, 1]), self.below(40).cast_signed());
+        let nodes = |label| Pattern::Nodes(Selector::Parity(label, parity));
+        let (pattern, name, value) = match index {
+            SearchIndex::NodeVectors(label) => (nodes(label), VECTOR, Value::List(number % 9)),
+            SearchIndex::RelationshipVectors(kind) => {
+                let hop = Hop { direction: Direction::Out, types: vec![kind] };
+                (Pattern::RelationshipScan(hop), VECTOR, Value::List(number % 9))
             }
+            SearchIndex::NodeTexts(label) => (nodes(label), TEXT, Value::Words(1 + number)),
         };
-        let change = Change::Set(VECTOR, (!self.one_in(3)).then(|| Value::List(self.below(9).cast_signed())));
+        let change = Change::Set(name, (!self.one_in(4)).then_some(value));
         Statement::Write(Write::Update { pattern, limit: self.any(&[1, 2, 5]), change }, true)
     }
 
@@ -415,11 +385,18 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
             patterns.push(Pattern::Nodes(Selector::Like(Entity::labelled(label))));
             patterns.extend(NAMES.map(|name| Pattern::Nodes(Selector::AnyOf(label, name, VALUES.to_vec()))));
         }
-        patterns
-            .into_iter()
-            .map(|pattern| Statement::Read(pattern, Projection::Whole))
-            .chain([Statement::Labels])
-            .collect()
+        // The projection keeps these counts.
+        let typed = |kind| Hop { direction: Direction::Out, types: vec![kind] };
+        let labelled = |label| Selector::Like(Entity::labelled(label));
+        let counted = [
+            Pattern::Nodes(labelled(LABELS[0])),
+            Pattern::RelationshipScan(typed(TYPES[0])),
+            Pattern::Relationships(labelled(LABELS[0]), typed(TYPES[0])),
+            Pattern::Relationships(labelled(LABELS[1]), hop(Direction::In)),
+        ];
+        let listed = patterns.into_iter().map(|pattern| Statement::Read(pattern, self.whole()));
+        let counted = counted.map(|pattern| Statement::Read(pattern, Projection::Count));
+        listed.chain(counted).chain([Statement::Labels]).collect()
     }
 
     fn set(&mut self) -> Change {
@@ -438,7 +415,7 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
 
     /// Whether to create rather than delete, given how many there are.
     fn grows(&mut self, count: usize) -> bool {
-        let size = SIZES[self.swarm as usize % SIZES.len()];
+        let size = SIZES[self.repertoire.swarm as usize % SIZES.len()];
         size / 2 + self.below(size + 1) > count as u64
     }
 
@@ -455,18 +432,18 @@ impl<R: FnMut(u64) -> u64> Generator<R> {
         Entity { labels: [LABELS[constraint]].into(), ..self.plain_node().with("x", value).with("y", value) }
     }
 
-    /// A write that deletes all that a constraint covers, and one that breaks it in several partitions.
-    pub(crate) fn violation(&mut self, constraint: usize) -> [Write; 2] {
-        let (label, value) = (Entity::labelled(LABELS[constraint]), Value::Integer(0));
+    /// A write that deletes all that a constraint on nodes covers, and one that breaks it in several partitions.
+    pub(crate) fn violation(&mut self, constraint: usize) -> Option<[Write; 2]> {
+        let (label, value) = (Entity::labelled(LABELS.get(constraint)?), Value::Integer(0));
         let like = match CONSTRAINTS[constraint] {
             Constraint::Unique(..) => label.clone().with("x", value).with("y", value),
             Constraint::NotNull(..) => label.clone(),
         };
         let nodes = (0..3).map(|_| like.clone().with(ID, Value::Integer(self.id()))).collect();
-        [
+        Some([
             Write::Delete { pattern: Pattern::Nodes(Selector::Like(label)), limit: 100, detaches: true },
             Write::Create { nodes, relationships: Vec::new(), change: None },
-        ]
+        ])
     }
 
     /// A write that reads nothing and meets no lock.
