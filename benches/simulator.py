@@ -55,13 +55,14 @@ class Side:
 
     def hunt(self, bug: str, first_seed: int, limit: float) -> float:
         """CPU seconds until a seed fails with the bug, or infinity beyond the limit."""
-        spent, options = 0.0, ["--mutant", bug, *self.recorded_bugs()[bug]]
+        spent: float = 0.0
+        options = ["--mutant", bug, *self.recorded_bugs()[bug]]
         for seed in count(first_seed):
             try:
                 outcome = self.simulate(seed, options, timeout=1.5 * (limit - spent) + 1)
             except subprocess.TimeoutExpired:
                 break
-            spent += outcome["cpu_seconds"]
+            spent += float(outcome["cpu_seconds"])
             if spent > limit:
                 break
             if outcome["failure"]:

@@ -69,8 +69,9 @@ pub(crate) enum Action {
     Snapshot(Vec<Step>, Ending),
     /// A session or eventual transaction, which only reads.
     WeakRead(Vec<Step>, Promise),
-    /// A single write, with its partition and log index.
-    Single(SingleWrite, (u32, u64)),
+    /// A single write, with its partition and log index. One that a constraint covers has none: a transaction commits it, and
+    /// writes between that one's validation and its decision share its timestamp, but follow it.
+    Single(SingleWrite, Option<(u32, u64)>),
     /// A single write that may have taken effect anywhere up to this position.
     Indeterminate(SingleWrite, Position),
 }
@@ -118,7 +119,7 @@ impl Operation {
             | (_, Action::WeakRead(..))
             | (Action::Indeterminate(..), _)
             | (_, Action::Indeterminate(..)) => false,
-            (Action::Single(_, (partition, index)), Action::Single(_, later))
+            (Action::Single(_, Some((partition, index))), Action::Single(_, Some(later)))
                 if *partition == later.0 && self.position == other.position =>
             {
                 *index < later.1

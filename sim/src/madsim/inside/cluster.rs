@@ -83,6 +83,8 @@ pub(super) struct Machine {
     pub(super) address: SocketAddr,
     stop: Arc<Notify>,
     store_damage: PendingDamage,
+    /// How many of its processes have ended.
+    exits: Arc<Mutex<u64>>,
 }
 
 /// What a node's next start finds in its store.
@@ -118,6 +120,10 @@ impl Machine {
     /// Damages the store of a stopped node.
     pub(super) fn damage_store(&self, damage: Vec<StoreDamage>) {
         *lock(&self.store_damage) = damage;
+    }
+
+    pub(super) fn exits(&self) -> u64 {
+        *lock(&self.exits)
     }
 
     /// What its node is called.
@@ -176,7 +182,14 @@ impl Cluster {
                 handle.create_node().name(format!("n{number}")).init(move || live(plan.clone())).build();
             simulator::<Wires>().attach(machine.id(), address.ip());
             certificates.put_on(machine.id());
-            nodes.push(Machine { number, id: machine.id(), address, stop, store_damage });
+            nodes.push(Machine {
+                number,
+                id: machine.id(),
+                address,
+                stop,
+                store_damage,
+                exits: Arc::default(),
+            });
         }
         let states = Mutex::new(vec![State::Up; nodes.len()]);
         Arc::new(Self {
@@ -332,6 +345,7 @@ impl Cluster {
     /// Kills a node.
     pub(super) fn kill(&self, machine: &Machine, end: End) {
         self.set(machine, State::Down);
+        *lock(&machine.exits) += 1;
         self.handle.kill(machine.id);
         self.overseer.killed(machine.id);
         simulator::<Disks>().end(machine.id, end);

@@ -123,9 +123,11 @@ impl Drills {
                 for _ in 0..8 {
                     self.pad().await;
                 }
+                // A restart that an earlier crash has scheduled may follow the exit between two polls.
+                let exits = victim.exits();
                 self.cluster.stop(victim);
-                self.until(|| self.cluster.is_up(victim).then(|| "the node has not stopped".to_owned()))
-                    .await?;
+                let is_running = || self.cluster.is_up(victim) && victim.exits() == exits;
+                self.until(|| is_running().then(|| "the node has not stopped".to_owned())).await?;
                 self.settle().await?;
                 self.turn_logs_over().await?;
             }

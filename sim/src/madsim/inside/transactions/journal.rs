@@ -184,7 +184,8 @@ impl Call {
                 let commit_ts = timestamps.of_entry(partition.group(), *index);
                 let commit_ts = commit_ts
                     .ok_or_else(|| violation(Check::Atomicity, "has a receipt, but did not commit"))?;
-                let action = Action::Single(write.clone(), (partition.0, index.0));
+                let is_direct = !timestamps.is_decision(partition.group(), *index);
+                let action = Action::Single(write.clone(), is_direct.then_some((partition.0, index.0)));
                 return Ok(vec![self.operation(Position::commit(commit_ts), action)]);
             }
             Request::WeakRead(steps, promise) => {

@@ -1,6 +1,6 @@
 //! The timestamps of operations, from the nodes' trace events. This also settles every outcome that a client did not learn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_db_cluster::{
     probe::Event,
@@ -33,6 +33,8 @@ pub(super) struct Timestamps {
     /// By the hash of the entry that would commit it.
     proposed: BTreeMap<u128, Attempt>,
     entries: BTreeMap<(GroupId, Index), u64>,
+    /// The entries that committed a transaction.
+    decisions: BTreeSet<(GroupId, Index)>,
     highest: u64,
     /// What `highest` was when each leader last asked for its timestamp.
     before_leaders: BTreeMap<(NodeId, GroupId), u64>,
@@ -75,9 +77,9 @@ impl Timestamps {
             }
             Event::Applied { group, index, entry, commit_ts } => {
                 self.entries.insert((group, index), commit_ts.0);
-                if let Some(attempt) = self.proposed.remove(&xxh3_128(entry))
-                    && let Some(&(operation, at)) = self.attempts.get(&attempt)
-                {
+                let Some(attempt) = self.proposed.remove(&xxh3_128(entry)) else { return };
+                self.decisions.insert((group, index));
+                if let Some(&(operation, at)) = self.attempts.get(&attempt) {
                     self.executions.entry(operation).or_default()[at]
                         .commit
                         .get_or_insert((commit_ts.0, now));
@@ -97,6 +99,10 @@ impl Timestamps {
 
     pub(super) fn of_transaction(&self, operation: Id) -> &[Execution] {
         self.executions.get(&operation).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn is_decision(&self, group: GroupId, index: Index) -> bool {
+        self.decisions.contains(&(group, index))
     }
 
     pub(super) fn of_entry(&self, group: GroupId, index: Index) -> Option<u64> {
