@@ -75,7 +75,7 @@ fn every_part_runs_within_any_budget() {
     {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 24 of 24 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 26 of 26 parts"), "{text}");
 }
 
 #[test]

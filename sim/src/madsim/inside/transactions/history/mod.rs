@@ -129,7 +129,10 @@ impl Historian {
         match singles::draw(&self.worker, &mut turn).filter(|_| self.one_in(3)) {
             Some(write) => drop(singles::send(&self.worker, &turn, write).await),
             None => {
-                _ = self.worker.run(WAIT_TIMEOUT, |generator| Statement::Write(generator.write(), true)).await
+                _ = self
+                    .worker
+                    .run(WAIT_TIMEOUT, |generator| Statement::Write(generator.write(), true))
+                    .await;
             }
         }
         let changes = self.timeline.changes.len();
