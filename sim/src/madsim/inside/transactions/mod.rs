@@ -283,9 +283,11 @@ impl Workload {
             simulator::<Wires>().cut(from, to);
         }
         // Until a node notices that it is cut off, it may choose a projection that only the leaders can complete.
-        for phase in [Phase::Faults, Phase::Solo, Phase::Solo] {
+        // It notices when its links have timed out and three ticks of the failure detector have passed.
+        let detection = 4 * election + Duration::from_secs(1);
+        for (phase, pause) in [(Phase::Faults, election), (Phase::Solo, detection), (Phase::Solo, election)] {
             lock(&self.journal).phase = phase;
-            sleep(election).await;
+            sleep(pause).await;
             self.spawn(1, read);
             self.join().await;
         }
