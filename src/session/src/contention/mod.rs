@@ -94,10 +94,10 @@ impl Transaction {
 
     /// Reports a lost conflict, which makes the transaction's keys hot.
     pub(super) fn report_conflict(&self, reads: &Reads) {
-        self.report_lost(|| self.footprint(reads));
+        self.report_conflict_with(|| self.footprint(reads));
     }
 
-    fn report_lost(&self, footprint: impl FnOnce() -> Footprint) {
+    fn report_conflict_with(&self, footprint: impl FnOnce() -> Footprint) {
         // The node's own transactions carry single writes, which do not queue.
         if self.activity.registration.is_none() {
             return;

@@ -91,7 +91,7 @@ impl Transaction {
             ReadValidation { reads: &self.reads, start_ts: self.timestamp, properties, committing: None };
         if !mutant!(M296) && !validation.holds_at(&manager, timestamp, || ()).await? {
             manager.router.handle.shared.metrics.conflicts.inc();
-            self.report_lost(|| if mutant!(M385) { self.footprint(&self.reads) } else { footprint });
+            self.report_conflict_with(|| if mutant!(M385) { self.footprint(&self.reads) } else { footprint });
             return Err(conflict());
         }
         probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: timestamp });
