@@ -30,20 +30,14 @@ Feature: Operators and their syntax
       | x     |
       | ['2'] |
 
-  Scenario: Numbers are not concatenated
+  Scenario: Two bars add what plus adds
     When executing query:
       """
-      RETURN 1 || 2 AS x
+      RETURN 'order-' || 1 AS s, [1] || 2 AS l, 1 || 2 AS n
       """
-    Then a SyntaxError should be raised at any time: *
-
-  Scenario: Numbers from properties are not concatenated
-    Given the piers graph
-    When executing query:
-      """
-      MATCH (a:Pier) RETURN a.k || a.k AS x
-      """
-    Then a TypeError should be raised at any time: *
+    Then the result should be, in any order:
+      | s         | l      | n |
+      | 'order-1' | [1, 2] | 3 |
 
   Scenario: Strings and lists are concatenated
     When executing query:

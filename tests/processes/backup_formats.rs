@@ -20,8 +20,9 @@ use crate::harness::{Cluster, channel};
 type Format = (u8, u32);
 const RELEASE_0_1: Format = (1, 1);
 const RELEASE_0_2: Format = (2, 6);
-/// The registers after a claim of ids and one index, in the format of release 0.2, up to the writers' random ids.
-const REGISTERS: &str = "0201000e000001016900014c01017800000102";
+/// The registers after three changes, in the format of release 0.2, up to the writers' random ids: a claim of ids, a record in the
+/// schema's history, which is left out, and one index.
+const REGISTERS: &str = "0301000e000001016900014c01017800000103";
 
 async fn fetch(node: &Channel, stated: Option<&str>) -> Result<Format, String> {
     let mut request = Request::new(v1::BackupPartitionRequest { partition: 0 });

@@ -95,6 +95,12 @@ impl Driver {
     }
 }
 
+/// The bookmark in an answer.
+pub(crate) fn bookmark_in(answer: &str) -> &str {
+    let rest = &answer[answer.find("kdb:").expect("a bookmark")..];
+    rest.split(|letter: char| !letter.is_ascii_graphic()).next().unwrap_or(rest)
+}
+
 /// A request in one chunk.
 pub(crate) fn message(tag: u8, fields: &[Vec<u8>]) -> Vec<u8> {
     let message = [vec![0xB0 + fields.len() as u8, tag], fields.concat()].concat();
@@ -130,7 +136,7 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
     assert!(driver.run(&format!("{ENDLESS} RETURN c"), &[]).unwrap().contains("has_more"));
     assert!(driver.ask(0x3F, &[map(&[("qid", vec![0])])]).unwrap().contains("third"));
     let committed = driver.ask(COMMIT, &[]).unwrap();
-    let bookmark = &committed[committed.find("kdb:").expect("a bookmark")..];
+    let bookmark = bookmark_in(&committed);
 
     let after = |bookmark: &str| ("bookmarks", [vec![0x91], text(bookmark)].concat());
     for (option, code) in [

@@ -8,6 +8,7 @@ use tonic::Request;
 
 use crate::{
     command::run,
+    erasure::files_with,
     harness::{Cluster, channel, peer_service, service},
 };
 
@@ -81,4 +82,24 @@ async fn a_node_does_not_start_with_an_unusable_secret() {
     fs::remove_file(cluster.path("secret-0")).unwrap();
     run(&line).await.refused(2, "KDB-0002");
     run(&["--node-id=n", "--cluster-secret-mode=strict"]).await.refused(2, "KDB-0001");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_has_lost_its_secret_is_sent_nothing() {
+    const SECRET: &str = "a secret of this test";
+    let mut cluster = Cluster::prepare(3, 2);
+    (0..3).for_each(|node| cluster.launch_with(node, &with_secret(&cluster, node, SECRET, "strict")));
+    cluster.until_serving().await;
+    assert_eq!(cluster.terminate(2).await, 0);
+    cluster.launch(2);
+    for node in 0..2 {
+        cluster.until_said(node, "n3 has no cluster secret, and is sent nothing").await;
+    }
+    let first = format!("--endpoints={}", cluster.nodes[0].address);
+    run(&["query", "CREATE (:Note {text: 'for members only'})", &first]).await.success();
+    let holders =
+        [0, 1, 2].map(|node| !files_with("for members only", &cluster.nodes[node].data_dir).is_empty());
+    assert_eq!(holders, [true, true, false]);
+    assert_eq!(crate::http::get(&cluster.nodes[2].address, "/readyz").0, 503);
+    cluster.finish();
 }

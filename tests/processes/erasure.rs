@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     harness::{Cluster, WAIT_TIMEOUT, eventually},
-    history::{integer, rows, start, text, until_ok},
+    history::{integer, now, rows, start, start_alone, text, until_ok},
 };
 
 /// No four bytes of these occur elsewhere, so LZ4 keeps the first one in each block of a table as it is.
@@ -18,7 +18,7 @@ pub(crate) fn files_below(path: &Path) -> Vec<PathBuf> {
     }
 }
 
-fn files_with(marker: &str, path: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_with(marker: &str, path: &Path) -> Vec<PathBuf> {
     let has_marker =
         |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).contains(marker);
     files_below(path).into_iter().filter(has_marker).collect()
@@ -87,5 +87,27 @@ async fn erased_data_leaves_all_files_and_a_node_that_was_away_follows() {
     assert!(files_with(ERASED, &backup).is_empty() && !files_with(KEPT, &backup).is_empty());
     cluster.until_caught_up(2).await;
     cluster.command(&["verify"]).await.success();
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erasure_follows_a_relationship_through_reverts_and_takes_keys() {
+    let (cluster, client) = start_alone(4, "").await;
+    rows(&client, &format!("CREATE (:Patient)-[:TREATED {{note: '{ERASED}'}}]->(:Clinic)")).await;
+    let before = now(&client).await;
+    rows(&client, "MATCH (p:Patient) DETACH DELETE p").await;
+    rows(&client, &format!("CALL db.revert({before})")).await;
+    rows(&client, "MATCH ()-[r]->() CALL db.erase(r) YIELD relationships RETURN relationships").await;
+    rows(&client, &format!("CALL db.revert({before})")).await;
+    for past in [String::new(), format!("AS OF {before}")] {
+        assert_eq!(integer(&client, &format!("{past} MATCH ()-[r]->() RETURN count(r)")).await, 0);
+    }
+
+    let created = cluster.command(&["node", "create", "--key", ERASED]).await.success();
+    cluster.command(&["node", "delete", created.stdout.trim()]).await.success();
+    assert_eq!(cluster.command(&["erase", ERASED, "--output=json"]).await.success().json()["nodes"], 1);
+    let backup = cluster.path("backup");
+    cluster.command(&["backup", backup.to_str().unwrap()]).await.success();
+    assert_eq!(files_with(ERASED, &backup), [] as [PathBuf; 0]);
     cluster.finish();
 }

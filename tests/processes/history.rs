@@ -26,7 +26,17 @@ pub(crate) async fn start(partitions: u32) -> (Cluster, Client) {
     (cluster, client)
 }
 
-async fn attempt(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, ClusterError> {
+/// The same on one node.
+pub(crate) async fn start_alone(partitions: u32, settings: &str) -> (Cluster, Client) {
+    let mut cluster = Cluster::prepare(1, partitions);
+    cluster.launch_with_settings(0, settings);
+    cluster.until_raised().await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    until_ok(&client, "CALL db.timestamp()").await;
+    (cluster, client)
+}
+
+pub(crate) async fn attempt(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, ClusterError> {
     Ok(client.cypher(statement, &Parameters::new()).await?.rows)
 }
 
@@ -48,8 +58,13 @@ pub(crate) async fn integer(client: &Client, statement: &str) -> i64 {
     }
 }
 
-async fn now(client: &Client) -> i64 {
+pub(crate) async fn now(client: &Client) -> i64 {
     integer(client, "CALL db.timestamp()").await
+}
+
+/// The time of day, in ISO 8601.
+pub(crate) async fn wall_clock(client: &Client) -> String {
+    text(&rows(client, "RETURN toString(datetime.realtime())").await[0][0])
 }
 
 pub(crate) fn text(value: &Value) -> String {
@@ -246,12 +261,14 @@ async fn the_past_is_read_only_restorable_and_expires_with_a_clear_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_revert_is_neither_repeated_nor_partial_and_no_restore_has_later_data() {
+async fn reverts_compose_and_an_erasure_blocks_only_its_own_entity() {
     let (cluster, client) = start(2).await;
     create_ring(&client, 3).await;
+    let contents = rows(&client, CONTENTS).await;
     let mut moments = vec![now(&client).await];
     for statement in [
         "MATCH ({i: 0})-[r]->() DELETE r",
+        "MATCH ({i: 1})-[r]->() SET r.w = 9",
         "MATCH (n {i: 1}) DETACH DELETE n",
         "MATCH (n) SET n.balance = 50",
         "MATCH (n {i: 0}) SET n.balance = 7",
@@ -262,26 +279,37 @@ async fn a_revert_is_neither_repeated_nor_partial_and_no_restore_has_later_data(
     let revert = async |step: usize| {
         attempt(&client, &format!("CALL db.revert({}, {})", moments[step], moments[step + 1])).await
     };
-    assert_eq!(revert(1).await.unwrap().len(), 2);
-    assert_eq!(revert(0).await.unwrap().len(), 1);
-    assert!(revert(0).await.is_err_and(|error| error.what().contains("has changed nothing")));
+    assert!(revert(3).await.is_err_and(|error| error.what().contains("has changed nothing")));
+    // The relationship of step 1 has another id by the time that step is reverted.
+    for (step, entities) in [(4, 1), (3, 2), (2, 2), (1, 1), (0, 1)] {
+        assert_eq!(
+            [revert(step).await.unwrap().len(), revert(step).await.unwrap().len()],
+            [entities, 0],
+            "{step}"
+        );
+    }
+    assert_eq!(rows(&client, CONTENTS).await, contents);
 
+    rows(&client, "CREATE (:Invoice)").await;
+    let before = now(&client).await;
+    rows(&client, "MATCH (i:Invoice) DELETE i").await;
+    rows(&client, "MATCH (n {i: 0}) SET n.name = 'new'").await;
     rows(&client, "MATCH (n {i: 0}) CALL db.erase(n, {historyOnly: true}) YIELD nodes RETURN nodes").await;
-    assert!(revert(2).await.is_err_and(|error| error.what().contains("has changed nothing")));
     let backup = cluster.path("backup");
-    cluster
-        .command(&["backup", backup.to_str().unwrap(), "--as-of", &moments[2].to_string()])
-        .await
-        .refused(1, "KDB-0052");
+    let line = ["backup", backup.to_str().unwrap(), "--as-of", &before.to_string()];
+    let saved = cluster.command(&line).await.success();
+    assert!(saved.stderr.contains("1 nodes are restored in their earliest remaining versions"), "{saved:?}");
+    let past =
+        cluster.command(&["query", &format!("AS OF {before} MATCH (n) RETURN count(n)")]).await.success();
+    assert!(past.stderr.contains("was erased"), "{past:?}");
+    assert_eq!(rows(&client, &format!("CALL db.revert({before})")).await.len(), 1);
+    assert_eq!(integer(&client, "RETURN COUNT { (:Invoice) } + COUNT { ({name: 'new'}) }").await, 2);
     cluster.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_counter_does_not_copy_its_nodes_embedding() {
-    let mut cluster = Cluster::prepare(1, 1);
-    cluster.launch(0);
-    let client = cluster.client(WAIT_TIMEOUT).await;
-    until_ok(&client, "CALL db.timestamp()").await;
+    let (mut cluster, client) = start_alone(1, "").await;
     rows(&client, "CREATE (:Page {views: 0, embedding: [i IN range(1, 1536) | rand()]})").await;
     rows(
         &client,

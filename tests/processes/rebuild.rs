@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use crate::{
+    full_disk::half_of_the_reserve,
     harness::{Cluster, Group, WAIT_TIMEOUT, eventually},
+    history::until_ok,
     load::Load,
     metrics::{scrape, series},
 };
@@ -81,5 +83,26 @@ async fn status_names_a_dead_node_that_holds_the_feature_level() {
     cluster.until_serving().await;
     cluster.kill(2);
     until_warned(&cluster, "node n3 is down and holds the feature level at 1").await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuild_waits_for_a_full_disk_and_says_so() {
+    let mut cluster = Cluster::prepare(4, 8);
+    (0..4).for_each(|node| cluster.launch_with_settings(node, SETTINGS));
+    cluster.until_raised().await;
+    let before = until_settled(&cluster, false).await;
+    cluster.command(&["query", "UNWIND range(1, 50) AS i CREATE ({i: i})"]).await.success();
+    assert_eq!(cluster.terminate(2).await, 0);
+    cluster.launch_with_settings(2, &format!("{SETTINGS}{}", half_of_the_reserve(&cluster)));
+    cluster.until_said(2, "KDB-0025").await;
+    cluster.kill(3);
+    until_warned(&cluster, "wait for room on the disk of node n3").await;
+    assert_eq!(cluster.member(&["list"]).await.success().json()["members"][2]["voters"], before[2]);
+    until_ok(&cluster.client(WAIT_TIMEOUT).await, "MATCH (n) RETURN sum(n.i)").await;
+
+    assert_eq!(cluster.terminate(2).await, 0);
+    cluster.launch_with_settings(2, SETTINGS);
+    assert_eq!(until_settled(&cluster, true).await, [8, 8, 8, 0]);
     cluster.finish();
 }

@@ -13,6 +13,8 @@ use tokio::time::sleep;
 
 use crate::{
     backup::restore,
+    bolt::{BEGIN, Driver, RESET, map},
+    draining::bolt_address,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
 };
@@ -135,5 +137,27 @@ async fn backups_of_later_releases_give_the_same_answers() {
         restore(&left.join("saved"), &cluster, 0).await.success();
         cluster.launch(0);
         check_with_cypher(cluster, &left).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgraded_cluster_keeps_its_defaults_until_an_admin_changes_them() {
+    for (archive, defers_uniqueness) in WITH_CYPHER.into_iter().zip([true, false]) {
+        let (mut cluster, left) = prepare(archive);
+        fs::rename(left.join("data"), &cluster.nodes[0].data_dir).expect("both are in one directory");
+        cluster.launch(0);
+        cluster.until_raised().await;
+        let mut driver = Driver::log_on(&bolt_address(&cluster, 0).await, "", "").unwrap();
+        let mut accepts_duplicate = || {
+            driver.ask(BEGIN, &[map(&[])]).unwrap();
+            let created = driver.run("CREATE (:Person {id: 1})", &[]);
+            driver.ask(RESET, &[]).unwrap();
+            created.is_ok()
+        };
+        assert_eq!(accepts_duplicate(), defers_uniqueness);
+        let change = format!("CALL db.settings.set('bolt_defer_uniqueness', {})", !defers_uniqueness);
+        cluster.command(&["query", &change]).await.success();
+        assert_eq!(accepts_duplicate(), !defers_uniqueness);
+        cluster.finish();
     }
 }

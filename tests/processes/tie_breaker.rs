@@ -73,6 +73,19 @@ async fn two_nodes_and_a_tie_breaker_survive_the_loss_of_any_one() {
     let tie = format!("--endpoints={}", cluster.nodes[TIE].address);
     run(&["query", &format!("CREATE (:Kept {{text: '{SECRET}'}})"), &tie]).await.success();
     assert!(run(&["query", "MATCH (n:Kept) RETURN n.text", &tie]).await.success().stdout.contains(SECRET));
+    run(&["query", "CREATE FULLTEXT INDEX texts FOR (n:Kept) ON EACH [n.text]", &tie]).await.success();
+    let search = "CALL db.index.fulltext.queryNodes('texts', 'those') YIELD node RETURN node.text";
+    assert!(run(&["query", search, &tie]).await.success().stdout.contains(SECRET));
+    let indexed = |node: usize| {
+        crate::erasure::files_below(&cluster.nodes[node].data_dir.join("search"))
+            .iter()
+            .any(|file| file.is_file())
+    };
+    eventually("index files", WAIT_TIMEOUT, async || {
+        (indexed(0) && indexed(1)).then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    assert!(!indexed(TIE));
     run(&["backup", &cluster.path("backup").to_string_lossy(), &tie]).await.success();
     assert_eq!(run(&["verify", "--output=json", &tie]).await.success().json()["equal"], true);
     assert_eq!(run(&["status", &tie]).await.success().stdout.matches("tie-breaker").count(), 2);

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
-const HIGHEST_LEVEL: u32 = 9;
+const HIGHEST_LEVEL: u32 = 10;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
 
@@ -110,13 +110,15 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
         );
     }
 
-    let (backup, restored) = (cluster.path("backup"), cluster.path("restored"));
     let text = |path: &Path| path.to_str().expect("a path of ours").to_owned();
-    cluster.command(&["backup", &text(&backup)]).await.success();
-    assert_eq!(format_of(&backup.join("backup.json")), Some(2));
-    let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
-    run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();
-    assert_eq!(format_of(&restored.join("identity.json")), Some(6));
+    for (level, formats) in [("9", [2, 6]), ("10", [4, 10])] {
+        let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(&format!("{name}-{level}")));
+        cluster.command(&["backup", &text(&backup), "--feature-level", level]).await.success();
+        let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
+        run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();
+        let files = [backup.join("backup.json"), restored.join("identity.json")];
+        assert_eq!(files.map(|file| format_of(&file)), formats.map(Some));
+    }
 
     // Who comes now must be able to do the level.
     let late = cluster.add_node("late");

@@ -154,6 +154,7 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("reverts-committed", 50),
     ("reverts-refused", 50),
     ("searches-replayed", 20),
+    ("shared-timestamps-refused", 200),
     ("single-reads-replayed", 10),
     ("single-writes-replayed", 10),
     ("snapshots-audited", 10),

@@ -56,19 +56,21 @@ impl Search {
     /// Ties go by element id, which the reference graph lacks. So a search for a few returns only what ranks them.
     pub(super) fn cypher(self) -> String {
         let Self { index, count, words } = self;
-        let nearest = |procedure, name, column| {
-            format!("vector.{procedure}('{name}', {count}, [0]) YIELD {column} AS t RETURN t.{VECTOR}")
+        let nearest = |call, name, column| {
+            format!("{call}'{name}', {count}, [0]) YIELD {column} AS t RETURN t.{VECTOR}")
         };
         let call = match index {
-            SearchIndex::NodeVectors(label) => nearest("queryNodes", label, "node"),
-            SearchIndex::RelationshipVectors(kind) => nearest("queryRelationships", kind, "relationship"),
+            SearchIndex::NodeVectors(label) => nearest("CALL db.index.vector.queryNodes(", label, "node"),
+            SearchIndex::RelationshipVectors(kind) => {
+                nearest("CALL db.index.vector.queryRelationships(", kind, "relationship")
+            }
             SearchIndex::NodeTexts(label) => format!(
-                "fulltext.queryNodes('texts{label}', {}, {{limit: {count}}}) YIELD node AS t, score \
+                "CALL db.index.fulltext.queryNodes('texts{label}', {}, {{limit: {count}}}) YIELD node AS t, score \
                  RETURN toInteger(score * {SCORE_PARTS})",
                 Value::Words(words)
             ),
         };
-        format!("CALL db.index.{call}{}", if count == ALL { ", t" } else { "" })
+        format!("{call}{}", if count == ALL { ", t" } else { "" })
     }
 
     pub(super) fn rows(self, graph: &Graph) -> Vec<String> {

@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::CHANGE_ROWS;
+    pub const CURRENT: Self = Self::COMMIT_IDS;
     /// Snapshots and digests describe contents, not rows.
     #[doc(hidden)]
     pub const CONTENTS: Self = Self(2);
@@ -51,6 +51,9 @@ impl FeatureLevel {
     /// `CREATE` allocates numeric ids, and partitions look them up.
     #[doc(hidden)]
     pub const NUMERIC_IDS: Self = Self::CHANGE_ROWS;
+    /// Versions name their commits and users, tombstones expire, and the cluster has settings.
+    #[doc(hidden)]
+    pub const COMMIT_IDS: Self = Self(10);
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[doc(hidden)]
     pub const RELEASE_0_2: Self = Self::NEW_NODES;
@@ -60,6 +63,12 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub fn partition_format(self) -> Self {
         self.min(Self::NEW_NODES)
+    }
+
+    /// Whether a cluster at this level has the defaults of release 0.2. A new cluster rises from the first level.
+    #[doc(hidden)]
+    pub fn is_of_release_0_2(self) -> bool {
+        self > Self::FIRST && self < Self::CHANGE_ROWS
     }
 
     /// Its number, from 1.

@@ -50,7 +50,7 @@ pub(super) struct NodeArgs {
     /// Joins the cluster of --peers as a node that votes and holds no data: the third vote beside two replicas.
     #[arg(long)]
     pub(super) tie_breaker: bool,
-    /// Rebuilds the replicas of a node that has been dead or sick for so long; `off`: never [default: 5m].
+    /// Rebuilds the replicas of a node that has been dead or sick for so long; `off`: never [default: the cluster's setting, 5m].
     #[arg(long, value_name = "TIME")]
     pub(super) rebuild_after: Option<String>,
     /// Holds the cluster's feature level at N, so that nodes can go back to an earlier version of the program [default:
@@ -704,6 +704,10 @@ pub(super) struct BackupArgs {
     /// Makes a backup that restores the graph as it was then: a time such as 2026-12-01T09:00Z, a timestamp or a bookmark.
     #[arg(long, value_name = "WHEN")]
     pub(super) as_of: Option<String>,
+    /// Writes the formats of feature level N. At 9, release 0.2 can restore the backup, which then lacks commits, their users and the
+    /// cluster's settings.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(6..=10))]
+    pub(super) feature_level: Option<u32>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]

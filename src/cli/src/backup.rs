@@ -8,11 +8,12 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, routes::address_of, v1};
 use kotoba_consensus::placement::{PartitionId, Register, Registers};
 use kotoba_node::backup::{
-    MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, file_name, inspect, unwritable,
-    write_anchors,
+    MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, erasure_notice, file_name, inspect,
+    unwritable, write_anchors,
 };
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -53,13 +54,14 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
         }
         None => None,
     };
-    let (dir, mut begun) = (unfinished.path(), client.begin_backup().await?);
-    let mut saved = save_all(&client, cluster.partition_count, dir).await?;
+    let level = args.feature_level.map_or(FeatureLevel::CURRENT, FeatureLevel::common);
+    let (dir, mut begun) = (unfinished.path(), client.begin_backup(level).await?);
+    let mut saved = save_all(&client, cluster.partition_count, dir, level).await?;
     if begun.number == 0 {
-        begun = client.begin_backup().await?;
+        begun = client.begin_backup(level).await?;
         if begun.number > 0 {
             output::message("the cluster's first transaction has come between: the backup begins again");
-            saved = save_all(&client, cluster.partition_count, dir).await?;
+            saved = save_all(&client, cluster.partition_count, dir, level).await?;
         }
     }
     let number = Some(begun.number).filter(|number| *number > 0);
@@ -77,15 +79,20 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let bytes: u64 = saved.iter().map(|partition| partition.bytes).sum();
     let manifest =
         Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).with(number, &registers);
-    let manifest = as_of.into_iter().try_fold(manifest, Manifest::rewound)?;
+    let manifest = as_of.into_iter().try_fold(manifest, rewound)?;
     if let Some(timestamp) = manifest.timestamp() {
         // Without a retention, nothing was collected while the files were written.
         if !registers.get(Register::Retention).is_empty() {
-            let (dir, mut partitions) = (dir.to_owned(), (0..cluster.partition_count).map(PartitionId));
+            let (dir, partitions) = (dir.to_owned(), (0..cluster.partition_count).map(PartitionId));
             let checking = tasks::blocking(move || {
-                partitions.try_for_each(|partition| check_retained(&dir, partition, timestamp))
+                partitions
+                    .map(|partition| check_retained(&dir, partition, timestamp))
+                    .collect::<Result<Vec<_>, _>>()
             });
-            checking.await.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+            let cuts = checking
+                .await
+                .map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
+            erasure_notice(cuts.iter()).iter().for_each(|notice| output::message(notice));
         }
         match client.anchors().await {
             Ok(anchors) => write_anchors(dir, &anchors)?,
@@ -107,10 +114,26 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn save_all(client: &Client, partitions: u32, dir: &Path) -> Result<Vec<SavedPartition>, ClusterError> {
+/// The backup at an earlier timestamp. Says so if its schema may not be that of the time.
+pub(super) fn rewound(manifest: Manifest, to: Timestamp) -> Result<Manifest, ClusterError> {
+    let (manifest, is_schema_known) = manifest.rewound(to)?;
+    if !is_schema_known {
+        output::message(
+            "the history of the schema does not reach back that far: an index or constraint of that time may be missing, see SHOW CONSTRAINTS",
+        );
+    }
+    Ok(manifest)
+}
+
+async fn save_all(
+    client: &Client,
+    partitions: u32,
+    dir: &Path,
+    level: FeatureLevel,
+) -> Result<Vec<SavedPartition>, ClusterError> {
     let progress = &Progress::new("backup", u64::from(partitions));
     let saving = (0..partitions).map(PartitionId).map(|partition| async move {
-        let saved = save(client, partition, dir).await?;
+        let saved = save(client, partition, dir, level).await?;
         progress.one_more();
         Ok::<_, ClusterError>(saved)
     });
@@ -118,7 +141,12 @@ async fn save_all(client: &Client, partitions: u32, dir: &Path) -> Result<Vec<Sa
 }
 
 /// Saves one partition, from whichever node that holds it has it to give.
-async fn save(client: &Client, partition: PartitionId, dir: &Path) -> Result<SavedPartition, ClusterError> {
+async fn save(
+    client: &Client,
+    partition: PartitionId,
+    dir: &Path,
+    level: FeatureLevel,
+) -> Result<SavedPartition, ClusterError> {
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
@@ -131,7 +159,7 @@ async fn save(client: &Client, partition: PartitionId, dir: &Path) -> Result<Sav
         let Some(address) = holders.get((partition.0 as usize + attempt) % holders.len().max(1)) else {
             continue;
         };
-        match fetch(client, address, partition, dir).await {
+        match fetch(client, address, partition, dir, level).await {
             Ok(saved) => return Ok(saved),
             // No other node would help.
             Err(error) if error.code() == ErrorCode::File => return Err(error),
@@ -158,8 +186,9 @@ async fn fetch(
     address: &str,
     partition: PartitionId,
     dir: &Path,
+    level: FeatureLevel,
 ) -> Result<SavedPartition, ClusterError> {
-    let mut parts = client.backup_partition(address, partition).await?;
+    let mut parts = client.backup_partition(address, partition, level).await?;
     let path = dir.join(file_name(partition));
     let failed = |error: std::io::Error| unwritable(&path, &error);
     let mut file = File::create(&path).await.map_err(failed)?;

@@ -47,9 +47,9 @@ pub(super) struct ChangesArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
-    /// The CIDs (element ids) of nodes and edges. Each command rewrites all tables, so name many at once.
-    #[arg(value_name = "CID", required = true)]
-    cids: Vec<Cid>,
+    /// The CIDs (element ids) of nodes and edges, or the keys of nodes. Each command rewrites all tables, so name many at once.
+    #[arg(value_name = "CID|KEY", required = true)]
+    entities: Vec<String>,
     /// Keeps the current versions, and all relationships.
     #[arg(long)]
     history_only: bool,
@@ -134,8 +134,11 @@ fn write_cursor(path: &Path, cursor: &str) -> Result<(), ClusterError> {
 }
 
 pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
-    let cids =
-        Value::List(Arc::new(args.cids.iter().map(|cid| Value::String(cid.to_string().into())).collect()));
+    let entity = |name: &String| match (name.parse::<Cid>(), Value::String(name.as_str().into())) {
+        (Ok(_), cid) => cid,
+        (Err(_), key) => Value::Map(Arc::new(Map::from([("key".into(), key)]))),
+    };
+    let cids = Value::List(Arc::new(args.entities.iter().map(entity).collect()));
     let parameters =
         [("cids", cids), ("historyOnly", Value::Boolean(args.history_only)), ("wait", duration(args.wait))];
     let client = connect(args.connect).await?;
@@ -169,7 +172,10 @@ pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
         ));
     }
     if !unknown.is_empty() {
-        return Err(ClusterError::NotFound(format!("no node or edge has the CID {}", unknown.join(", "))));
+        return Err(ClusterError::NotFound(format!(
+            "no node or edge has the CID or key {}",
+            unknown.join(", ")
+        )));
     }
     Ok(if pending.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(PENDING) })
 }

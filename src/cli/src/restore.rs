@@ -9,14 +9,14 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_session::history::point_in_time::{PointInTime, snapshot_of};
 use serde_json::json;
 
-use super::{args::RestoreArgs, output, progress::Progress, settings::Settings};
+use super::{args::RestoreArgs, backup::rewound, output, progress::Progress, settings::Settings};
 
 pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
     let mut manifest = Manifest::read(&args.backup)?;
     if let Some(when) = args.as_of {
         let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
-        manifest = manifest.rewound(snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
+        manifest = rewound(manifest, snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
     }
     let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
     let saved = manifest.partitions.len();
@@ -29,11 +29,20 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
     let Settings { node_id, address, data_dir, replication_factor, tuning, .. } = &settings;
-    let node = FirstNode { id: node_id, address, data_dir, replication_factor: *replication_factor, tuning };
+    let node = FirstNode {
+        id: node_id,
+        address,
+        data_dir,
+        replication_factor: *replication_factor,
+        tuning,
+        max_feature_level: settings.max_feature_level,
+    };
     let progress = Progress::new("restore", Backup::steps(&manifest, repartitioning));
     let one_more = || progress.one_more();
-    let history = Backup::check(&args.backup, &manifest, &one_more)?.restore(node, repartitioning)?;
+    let backup = Backup::check(&args.backup, &manifest, &one_more)?;
+    let (history, notice) = (backup.restore(node, repartitioning)?, backup.erasure_notice());
     drop(progress);
+    notice.iter().for_each(|notice| output::message(notice));
     let partitions = repartitioning.map_or(saved, |new| new.partitions as usize);
     let data_dir = data_dir.display().to_string();
     let mut summary =

@@ -11,7 +11,8 @@ use std::{
 
 use clap::ValueEnum;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{NodeId, absence};
+use kotoba_consensus::placement::NodeId;
+use kotoba_rpc::types::settings::{Setting, parse_rebuild_delay};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::secret::ClusterSecret,
@@ -56,7 +57,7 @@ pub(super) struct Settings {
     pub(super) zone: String,
     pub(super) tie_breaker: bool,
     /// `None`: off.
-    pub(super) rebuild_after: Option<Duration>,
+    pub(super) rebuild_after: Setting<Option<Duration>>,
     pub(super) max_feature_level: FeatureLevel,
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
@@ -219,35 +220,37 @@ impl Settings {
         let max_feature_level = level
             .map_or(Ok(FeatureLevel::CURRENT), FeatureLevel::try_from)
             .map_err(|unknown| usage(unknown.to_string()))?;
-        let bolt = bolt_config(BoltArgs {
-            bolt_address: args
-                .bolt
-                .bolt_address
-                .or_else(|| variable("KOTOBA_BOLT_ADDRESS"))
-                .or(file.bolt_address),
-            bolt_advertised_address: args
-                .bolt
-                .bolt_advertised_address
-                .or_else(|| variable("KOTOBA_BOLT_ADVERTISED_ADDRESS"))
-                .or(file.bolt_advertised_address),
-            bolt_tls_cert: args
-                .bolt
-                .bolt_tls_cert
-                .or_else(|| path("KOTOBA_BOLT_TLS_CERT"))
-                .or(file.bolt_tls_cert),
-            bolt_tls_key: args
-                .bolt
-                .bolt_tls_key
-                .or_else(|| path("KOTOBA_BOLT_TLS_KEY"))
-                .or(file.bolt_tls_key),
-            bolt_defer_uniqueness: number(
+        let bolt = bolt_config(
+            BoltArgs {
+                bolt_address: args
+                    .bolt
+                    .bolt_address
+                    .or_else(|| variable("KOTOBA_BOLT_ADDRESS"))
+                    .or(file.bolt_address),
+                bolt_advertised_address: args
+                    .bolt
+                    .bolt_advertised_address
+                    .or_else(|| variable("KOTOBA_BOLT_ADVERTISED_ADDRESS"))
+                    .or(file.bolt_advertised_address),
+                bolt_tls_cert: args
+                    .bolt
+                    .bolt_tls_cert
+                    .or_else(|| path("KOTOBA_BOLT_TLS_CERT"))
+                    .or(file.bolt_tls_cert),
+                bolt_tls_key: args
+                    .bolt
+                    .bolt_tls_key
+                    .or_else(|| path("KOTOBA_BOLT_TLS_KEY"))
+                    .or(file.bolt_tls_key),
+                ..args.bolt
+            },
+            number(
                 args.bolt.bolt_defer_uniqueness.then_some(true),
                 &variable,
                 "KOTOBA_BOLT_DEFER_UNIQUENESS",
                 file.bolt_defer_uniqueness,
-            )?
-            .unwrap_or(false),
-        })?;
+            )?,
+        )?;
         let tls = TlsConfig::from_parts(
             args.tls.tls_cert.or_else(|| path("KOTOBA_TLS_CERT")).or(file.tls_cert),
             args.tls.tls_key.or_else(|| path("KOTOBA_TLS_KEY")).or(file.tls_key),
@@ -342,16 +345,8 @@ fn default_data_dir(node_id: &NodeId) -> PathBuf {
     Path::new("kotoba-data").join(name)
 }
 
-fn rebuild_delay(text: Option<&str>) -> Result<Option<Duration>, ClusterError> {
-    let Some(text) = text.map(str::trim) else { return Ok(Some(absence::DELAY)) };
-    match text.parse() {
-        Ok(Span(delay)) if delay >= absence::DELAY_MIN => Ok(Some(delay)),
-        _ if text == "off" => Ok(None),
-        _ => Err(usage(format!(
-            "--rebuild-after is {text:?}: give a duration of at least {:?}, such as 5m, or off",
-            absence::DELAY_MIN
-        ))),
-    }
+fn rebuild_delay(text: Option<&str>) -> Result<Setting<Option<Duration>>, ClusterError> {
+    text.map_or(Ok(Setting::Cluster), |text| parse_rebuild_delay(text.trim()).map(Setting::Node))
 }
 
 fn usage(what: impl Into<String>) -> ClusterError {
@@ -419,7 +414,7 @@ fn resolve(flag: &str, address: &str) -> Result<SocketAddr, ClusterError> {
 }
 
 /// How Neo4j's drivers are served, if they are.
-fn bolt_config(said: BoltArgs) -> Result<Option<BoltConfig>, ClusterError> {
+fn bolt_config(said: BoltArgs, defers_uniqueness: Option<bool>) -> Result<Option<BoltConfig>, ClusterError> {
     let listen = match said.bolt_address.as_deref() {
         Some("off") => return Ok(None),
         address => address.map(|address| resolve("--bolt-address", address)).transpose()?,
@@ -435,7 +430,7 @@ fn bolt_config(said: BoltArgs) -> Result<Option<BoltConfig>, ClusterError> {
         listen,
         advertised,
         certificate: said.bolt_tls_cert.zip(said.bolt_tls_key),
-        defers_uniqueness: said.bolt_defer_uniqueness,
+        defers_uniqueness: defers_uniqueness.map_or(Setting::Cluster, Setting::Node),
     }))
 }
 
@@ -572,7 +567,10 @@ mod tests {
         {
             let args = NodeArgs { rebuild_after: flag.map(str::to_owned), ..named("n") };
             let settings = gather(args, &[("KOTOBA_REBUILD_AFTER", variable)]).unwrap();
-            assert_eq!(settings.rebuild_after, seconds.map(Duration::from_secs));
+            assert_eq!(
+                settings.rebuild_after.or_cluster(|| Some(Duration::from_mins(5))),
+                seconds.map(Duration::from_secs)
+            );
         }
     }
 

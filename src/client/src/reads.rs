@@ -360,11 +360,14 @@ impl Client {
     /// Where no node can tell.
     #[cfg(not(madsim))]
     #[doc(hidden)]
-    pub async fn begin_backup(&self) -> Result<v1::BeginBackupResponse, ClusterError> {
+    pub async fn begin_backup(
+        &self,
+        readable: kotoba_base::level::FeatureLevel,
+    ) -> Result<v1::BeginBackupResponse, ClusterError> {
         let mut last = ClusterError::NoLeader;
         for address in self.addresses_to_try() {
             let mut service = self.shared.channels.transactions(&address)?;
-            let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}));
+            let call = service.begin_backup(wire::backup::request(v1::BeginBackupRequest {}, readable));
             last = match tokio::time::timeout(self.shared.options.deadline, call).await {
                 Ok(Ok(begun)) => return Ok(begun.into_inner()),
                 // A node of release 0.1, whose cluster has no transactions.
@@ -392,10 +395,11 @@ impl Client {
         &self,
         address: &str,
         partition: PartitionId,
+        readable: kotoba_base::level::FeatureLevel,
     ) -> Result<tonic::Streaming<v1::BackupPart>, ClusterError> {
         let request = v1::BackupPartitionRequest { partition: partition.0 };
         let call = |mut service: Service| async move {
-            service.backup_partition(wire::backup::request(request)).await
+            service.backup_partition(wire::backup::request(request, readable)).await
         };
         self.ask_node(address, &call).await
     }

@@ -55,6 +55,21 @@ impl<'b> BlockContents<'b> {
         Ok(ranges)
     }
 
+    /// The names of the properties that are null.
+    pub fn null_names(block: &'b [u8]) -> Result<Vec<&'b str>, DagCborError> {
+        const NULL: u8 = 0xf6;
+        let mut names = Vec::new();
+        if block.contains(&NULL) {
+            let mut reader = Self::read(block)?.reader;
+            for _ in 0..reader.map()? {
+                let name = reader.text()?;
+                names.extend((block.get(reader.position()) == Some(&NULL)).then_some(name));
+                reader.skip()?;
+            }
+        }
+        Ok(names)
+    }
+
     /// Skips the values whose names are not wanted.
     pub fn for_each_property(
         mut self,

@@ -152,6 +152,7 @@ impl ChangeRow {
                 when: When {
                     index: Index(u64::from_be_bytes(*index)),
                     number: Some(Timestamp(u64::from_be_bytes(*timestamp))),
+                    stamp: None,
                 },
                 predecessor: match predecessor {
                     [] => None,

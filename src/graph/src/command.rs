@@ -33,6 +33,8 @@ pub(super) const KIND_DEFINE: u8 = 6;
 pub(super) const KIND_ADVANCE: u8 = 7;
 /// Collects or erases history.
 pub(super) const KIND_HISTORY: u8 = 8;
+/// A `commit::Preamble` before an entry of another kind.
+pub(super) const KIND_PREAMBLE: u8 = 9;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;
@@ -253,7 +255,10 @@ pub(super) fn prefixed(kind: u8, prefix: &impl serde::Serialize, entry: &[u8]) -
 }
 
 /// Takes both apart.
-pub(super) fn split_prefix<T: serde::de::DeserializeOwned>(kind: u8, entry: &[u8]) -> Option<(T, &[u8])> {
+pub(super) fn split_prefix<'e, T: serde::Deserialize<'e>>(
+    kind: u8,
+    entry: &'e [u8],
+) -> Option<(T, &'e [u8])> {
     postcard::take_from_bytes(entry.strip_prefix(&[VERSION, kind])?).ok()
 }
 

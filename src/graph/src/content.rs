@@ -39,7 +39,7 @@ pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
         Some((_, index)) => {
             // What cannot be read is found by whoever takes it.
             let item = VersionItem::parse(value).unwrap_or_default();
-            version_sum(Cid::of(item.block), When { index, number: item.timestamp })
+            version_sum(Cid::of(item.block), item.when(index))
         }
         None => row_sum(key, value),
     }
@@ -116,25 +116,26 @@ fn versions(
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
         let (head, block) = Head::split(key, row)?;
         let mut origin = Origin::of(&head);
-        let mut show = |When { index, number }: When, block: &[u8]| {
+        let mut show = |when: When, block: &[u8]| {
             version_key.clear();
             version_key.extend_from_slice(key);
-            version_key.extend_from_slice(&index.0.to_be_bytes());
+            version_key.extend_from_slice(&when.index.0.to_be_bytes());
             // A page that resumes within an entity meets the last shown version first, so the origin is not repeated.
             let origin = origin.take();
             if after.is_some_and(|after| version_key.as_slice() <= after) {
                 return ControlFlow::Continue(());
             }
             value.clear();
-            rows::put_item(&mut value, number, origin.as_ref(), block);
+            rows::put_item(&mut value, when, origin.as_ref(), block);
             visit(&version_key, &value)
         };
         if head.version.is_some() {
             let prefix = rows::history_prefix(key);
             history.skip_to(&prefix);
             while let Some((place, row)) = history.next_with(&prefix)? {
-                let (number, block) = shared_values::read(key, &row, &mut |key| view.get(key))?;
-                if show(When { index: rows::parse_history_key(&place)?, number }, &block).is_break() {
+                let index = rows::parse_history_key(&place)?;
+                let (when, block) = shared_values::read(key, index, &row, &mut |key| view.get(key))?;
+                if show(when, &block).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
             }

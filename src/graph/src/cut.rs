@@ -44,6 +44,10 @@ pub struct Cut {
     pub level: FeatureLevel,
     /// Present if versions were collected or erased.
     pub horizon: Option<Horizon>,
+    /// Nodes whose state at the cut was erased. They stay in their earliest remaining versions, because their edges need them.
+    pub erased_nodes: u64,
+    /// Edges whose state at the cut was erased. They are left out, because their endpoints may be.
+    pub erased_edges: u64,
     /// The timestamp of the cut. `None`: everything stays.
     below: Option<Timestamp>,
     /// The log index at which the clock reached the cut.
@@ -65,6 +69,9 @@ impl Cut {
     ) -> Result<Self, ImportError> {
         let (mut cut, mut outcomes) = (Self { below, ..Self::default() }, Vec::new());
         snapshot::each_item(group, reader, |key, value| {
+            if cut.level > FeatureLevel::FIRST && rows::names_commit(&key, value) {
+                cut.level = cut.level.max(FeatureLevel::COMMIT_IDS);
+            }
             match rows::table_of(&key) {
                 Some(OUTCOME) => {
                     // The outcomes of transaction entries belong to no client.
@@ -91,13 +98,10 @@ impl Cut {
                     below.map_or(Ok(()), |below| check_snapshot(horizon.oldest, below))?;
                 }
                 Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
-                Some(NODE | OUT) if below.is_some() => {
+                Some(table @ (NODE | OUT)) if below.is_some() => {
                     let item = VersionItem::parse(value)?;
-                    if let Some((at, below)) =
-                        item.timestamp.zip(below).filter(|_| item.origin.is_some() && !ends_life(item.block))
-                    {
-                        // Erasure has removed what the entity was before.
-                        check_snapshot(at.including(), below)?;
+                    if item.origin.is_some() && item.timestamp >= below && !ends_life(item.block) {
+                        *(if table == NODE { &mut cut.erased_nodes } else { &mut cut.erased_edges }) += 1;
                     }
                 }
                 _ => {}
@@ -142,10 +146,11 @@ impl Cut {
             return Ok(Some(value));
         }
         let stays = match (content::split_key(key), rows::table_of(key)) {
-            (Some((_, index)), _) => {
+            (Some((_, index)), table) => {
                 // The tombstone of an erased entity stays: its edges need it, and it keeps the generation.
                 let item = VersionItem::parse(&value)?;
-                item.origin.is_some() || !self.is_later(index, item.timestamp)
+                item.origin.is_some() && (table == Some(NODE) || ends_life(item.block))
+                    || !self.is_later(index, item.timestamp)
             }
             (None, Some(INTENT | HELD | RECORD)) => false,
             (None, Some(OUTCOME)) => !self.outcomes.contains(key),

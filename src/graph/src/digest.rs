@@ -40,7 +40,7 @@ pub fn row_sum(key: &[u8], value: &[u8]) -> u128 {
 }
 
 /// What a version of an entity adds to the digest of the contents. Its CID stands for its block.
-pub(crate) fn version_sum(version: Cid, When { index, number }: When) -> u128 {
+pub(crate) fn version_sum(version: Cid, When { index, number, .. }: When) -> u128 {
     let mut item = [0; 48];
     item[..32].copy_from_slice(version.digest());
     item[32..40].copy_from_slice(&index.0.to_le_bytes());

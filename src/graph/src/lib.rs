@@ -19,6 +19,8 @@ mod changes;
 mod cid;
 mod command;
 #[doc(hidden)]
+pub mod commit;
+#[doc(hidden)]
 pub mod conflict;
 mod content;
 mod cursor;

@@ -5,19 +5,20 @@
 //! applied position and the new digest reach the store together, so a restart can repeat entries but never
 //! apply one twice. Entries of a batch see the effects of those before them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
-use kotoba_txn::{self as txn, Attempt, Rows as _, Timestamp};
+use kotoba_txn::{self as txn, Attempt, Timestamp};
 use serde::de::DeserializeOwned;
 
 use crate::{
     Cid, Kind,
     changes::{Activation, ChangeRow},
     command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
+    commit::{Author, Preamble},
     digest::{counts, row_sum},
     guard::{CommitHeader, Defined},
     history::{HistoryEntry, Horizon, Sweep},
@@ -81,6 +82,8 @@ pub struct GraphMachine {
     resolved: BTreeMap<Attempt, Vec<u8>>,
     /// A copy of the rows of table `held`, complete if it has `locked` of them.
     held: BTreeMap<Vec<u8>, Bytes>,
+    /// Users whose rows were written since the machine was opened.
+    users: BTreeSet<u64>,
     sessions: Sessions,
     living: LiveNodeCache,
     defined: Defined,
@@ -159,6 +162,7 @@ impl GraphMachine {
             locked,
             resolved: BTreeMap::new(),
             held: BTreeMap::new(),
+            users: BTreeSet::new(),
             sessions,
             living,
             defined,
@@ -280,6 +284,8 @@ impl GraphMachine {
             locked: &mut self.locked,
             resolved: &mut self.resolved,
             held: &mut self.held,
+            users: &mut self.users,
+            author: Author::default(),
             index: position.index,
             living: &self.living,
             overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
@@ -349,6 +355,8 @@ pub(super) struct Applying<'s> {
     pub(super) locked: &'s mut u64,
     pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
     pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
+    pub(super) users: &'s mut BTreeSet<u64>,
+    pub(super) author: Author,
     /// Where the entry stands that is applied now.
     pub(super) index: Index,
     pub(super) living: &'s LiveNodeCache,
@@ -370,9 +378,9 @@ impl Applying<'_> {
         self.index = index;
         let advance = split_prefix(KIND_ADVANCE, payload).filter(|_| self.activation.is_some());
         let (floor, payload) = advance.unwrap_or((Timestamp::ZERO, payload));
-        if floor > self.clock {
-            self.set_clock(floor)?;
-        }
+        self.raise_clock(floor)?;
+        let (preamble, payload) = Preamble::split(payload);
+        self.begin_entry(preamble)?;
         let told = self.command(sessions, payload)?;
         sessions.sweep(&mut self.overlay, index)?;
         Ok(told)
@@ -432,7 +440,8 @@ impl Applying<'_> {
     /// The place in history of a version that this entry writes at a timestamp. Before the activation, one at the clock has
     /// its timestamp from the clock table.
     pub(super) fn when(&self, at: Timestamp) -> When {
-        When { index: self.index, number: (self.activation.is_some() || at < self.clock).then_some(at) }
+        let number = (self.activation.is_some() || at < self.clock).then_some(at);
+        When { index: self.index, number, stamp: self.entry_stamp() }
     }
 
     /// Adds the change row of a new version.

@@ -104,11 +104,12 @@ impl Applying<'_> {
         if extras.after > self.clock && !mutant!(M196) {
             self.set_clock(extras.after)?;
         }
-        let mut report = Report { number: self.clock, ..Report::default() };
+        self.prepare_single_write(false)?;
         let done = match operation {
             OperationRef::Node(block) => self.create_node(block),
             OperationRef::Other(operation) => self.operation(operation, extras),
         };
+        let mut report = Report { number: self.clock, ..Report::default() };
         let outcome = match done? {
             Ok(Done { cid, version, change, guarded: None }) => {
                 report.change = Some(change);
@@ -198,6 +199,9 @@ impl Applying<'_> {
         edge.source_generation = permit!(self.life_of(edge.source));
         if edge.target_generation == Generation::NONE {
             return Ok(Err(GraphError::EndpointMissing { cid: edge.target }));
+        }
+        if self.horizon.is_fenced(self.author.known) {
+            return Ok(Err(GraphError::Locked { cid: edge.target }));
         }
         // A one-phase commit may have deleted the target at a timestamp that the client already knew when it checked.
         if self.activation.is_some()
@@ -353,6 +357,8 @@ impl Applying<'_> {
             });
             return Ok(Ok(Done { guarded: Some((block, place)), ..done }));
         }
+        // A node's deletion also hides its edges.
+        self.prepare_single_write(entity.head.number == Some(self.clock) || deleted && edge.is_none())?;
         let next =
             Next { version, generation, deleted, when: self.when(self.clock), activation: self.activation };
         self.log_change(identity, entity.head.kind(), next.when, Some(entity.head.index));

@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Cid, Generation,
+    commit::Stamp,
     dag_cbor::Writer,
-    rows::{self, FarEnd, Head, When},
+    rows::{self, FarEnd, Head, IS_STAMPED, When},
 };
 
-/// The first byte of a packed row. No other entity row has this flag.
+/// The first byte of a packed row, unless a stamp follows. No other entity row has this flag.
 pub(super) const FLAG: u8 = 64;
 /// More than the spans take, without their label.
 const SPAN_BYTES: usize = 176;
@@ -30,11 +31,22 @@ struct Prefix {
     generations: [u64; 2],
     /// Where the first two spans belong in the rest. The third ends the block.
     cuts: [usize; 2],
+    /// It precedes the other fields.
+    #[serde(skip)]
+    stamp: Option<Stamp>,
 }
 
 impl Prefix {
     fn split(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
-        postcard::take_from_bytes(&row[1..]).map_err(|_| StoreError::Damaged("a packed edge"))
+        let parse = || {
+            let (stamp, rest) = match row.split_first()? {
+                (&FLAG, rest) => (None, rest),
+                (_, rest) => Stamp::split(rest).map(|(stamp, rest)| (Some(stamp), rest))?,
+            };
+            let (prefix, rest) = postcard::take_from_bytes(rest).ok()?;
+            Some((Self { stamp, ..prefix }, rest))
+        };
+        parse().ok_or(StoreError::Damaged("a packed edge"))
     }
 
     fn target(&self) -> FarEnd {
@@ -43,7 +55,8 @@ impl Prefix {
     }
 
     fn head(&self) -> Head {
-        let when = When { index: Index(self.index), number: Some(Timestamp(self.timestamp)) };
+        let when =
+            When { index: Index(self.index), number: Some(Timestamp(self.timestamp)), stamp: self.stamp };
         Head::first(when, Some(self.target()))
     }
 }
@@ -88,9 +101,11 @@ pub(super) fn pack(key: &[u8], head: &Head, block: &[u8]) -> Option<Vec<u8>> {
         target: *target.node.digest(),
         generations: [target.source_generation.0, target.target_generation.0],
         cuts: [first.len(), first.len() + second.len()],
+        stamp: head.stamp,
     };
     let mut row = Vec::with_capacity(block.len());
-    row.push(FLAG);
+    row.push(FLAG | head.stamp.map_or(0, |_| IS_STAMPED));
+    head.stamp.inspect(|stamp| stamp.put(&mut row));
     let mut row = postcard::to_extend(&prefix, row).ok().filter(|_| prefix.head() == *head)?;
     [first, second, third].into_iter().for_each(|part| row.extend_from_slice(part));
     Some(row)
@@ -135,6 +150,7 @@ mod tests {
             edge_key in proptest::option::of("(dtypededgeelabelaa|k){0,9}"),
             date in proptest::option::of("(fsource|1){0,9}"),
             [index, timestamp, source_generation, target_generation] in any::<[u64; 4]>(),
+            stamp in proptest::option::of([0..128_u8, 0..128]),
         ) {
             let [source_generation, target_generation] = [source_generation, target_generation].map(Generation);
             let (source, node) = (Cid::of(b"source"), Cid::of(b"target"));
@@ -143,7 +159,8 @@ mod tests {
             let edge = EdgeBlock { label, source, target: node, source_generation, target_generation, properties };
             let block = edge.encode_with(&Marks { edge_key, types, ..Marks::default() }).unwrap();
             let key = rows::out_key(GroupId(1), source, &edge.label, Cid::of(&block));
-            let when = When { index: Index(index), number: Some(Timestamp(timestamp)) };
+            let stamp = stamp.map(|bytes| Stamp::split(&bytes).unwrap().0);
+            let when = When { index: Index(index), number: Some(Timestamp(timestamp)), stamp };
             let head = Head::first(when, Some(FarEnd { node, source_generation, target_generation }));
 
             let row = pack(&key, &head, &block).unwrap();

@@ -305,9 +305,12 @@ pub fn history_page(
     if entity.head.version.is_some() {
         let (prefix, mut noted) = (rows::history_prefix(&entity.key), Ok(()));
         view.scan(&KeyRange::prefix(&prefix), Order::Ascending, &mut |key, row| {
-            let block =
-                || shared_values::read(&entity.key, &Bytes::copy_from_slice(row), &mut |key| view.get(key));
-            noted = rows::parse_history_key(key).and_then(|index| note(index, &|| Ok(block()?.1)));
+            let block = |index| {
+                shared_values::read(&entity.key, index, &Bytes::copy_from_slice(row), &mut |key| {
+                    view.get(key)
+                })
+            };
+            noted = rows::parse_history_key(key).and_then(|index| note(index, &|| Ok(block(index)?.1)));
             if noted.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         noted?;

@@ -11,7 +11,7 @@ use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_storage::graph_store::{Batch, Known, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
-use crate::{Cid, Generation, Kind, packed_edge};
+use crate::{Cid, Generation, Kind, commit::Stamp, packed_edge};
 
 /// Position, digest: see [`Applied`].
 pub(crate) const APPLIED: u8 = 0x00;
@@ -67,6 +67,8 @@ pub(crate) const HELD: u8 = 0x34;
 pub(crate) const RECORD: u8 = 0x35;
 /// What constraints there are: see `guard`.
 pub(crate) const GUARD: u8 = 0x36;
+/// The names of the users who have written: see `commit`.
+pub(crate) const USER: u8 = 0x37;
 
 /// Bytes of a key before what identifies the row.
 pub(crate) const KEY_PREFIX: usize = 5;
@@ -232,6 +234,7 @@ pub(crate) struct Head {
     /// When the current version was written.
     pub(crate) index: Index,
     pub(crate) number: Option<Timestamp>,
+    pub(crate) stamp: Option<Stamp>,
     /// The current version; `None`: there is only the first, whose CID is the identity.
     pub(crate) version: Option<Cid>,
     /// Where an edge leads; `None`: it is a node.
@@ -243,7 +246,7 @@ pub(crate) struct Head {
 }
 
 /// A head with everything, up to the text of its key.
-pub(crate) const HEAD_BYTES_MAX: usize = 17 + 48 + 40 + 4;
+pub(crate) const HEAD_BYTES_MAX: usize = 17 + Stamp::BYTES_MAX + 48 + 40 + 4;
 
 const DELETED: u8 = 1;
 const HAS_TARGET: u8 = 2;
@@ -251,29 +254,33 @@ const IS_CHANGED: u8 = 4;
 const HAS_KEY: u8 = 8;
 const IS_NUMBERED: u8 = 16;
 const IS_TRUNCATED: u8 = 32;
+pub(crate) const IS_STAMPED: u8 = 128;
 
 /// When a version was written: a log index, and the number of its transaction where that is not the clock there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct When {
     pub(crate) index: Index,
     pub(crate) number: Option<Timestamp>,
+    /// From feature level 10. No digest covers it, so that a backup can leave it out.
+    pub(crate) stamp: Option<Stamp>,
 }
 
 impl When {
     pub(crate) fn at(index: Index) -> Self {
-        Self { index, number: None }
+        Self { index, number: None, stamp: None }
     }
 }
 
 impl Head {
     /// Of an entity that has only its first version.
-    pub(crate) fn first(When { index, number }: When, target: Option<FarEnd>) -> Self {
+    pub(crate) fn first(When { index, number, stamp }: When, target: Option<FarEnd>) -> Self {
         let generation = Generation::FIRST;
         Self {
             deleted: false,
             generation,
             index,
             number,
+            stamp,
             version: None,
             target,
             key: None,
@@ -282,7 +289,11 @@ impl Head {
     }
 
     pub(crate) fn when(&self) -> When {
-        When { index: self.index, number: self.number }
+        When { index: self.index, number: self.number, stamp: self.stamp }
+    }
+
+    pub(crate) fn set_when(&mut self, when: When) {
+        When { index: self.index, number: self.number, stamp: self.stamp } = when;
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -304,11 +315,15 @@ impl Head {
                 | flag(self.version.is_some(), IS_CHANGED)
                 | flag(self.key.is_some(), HAS_KEY)
                 | flag(self.number.is_some(), IS_NUMBERED)
+                | flag(self.stamp.is_some(), IS_STAMPED)
                 | flag(self.is_truncated, IS_TRUNCATED),
         );
         out.put_u64_le(self.index.0);
         if let Some(number) = self.number {
             out.put_u64_le(number.0);
+        }
+        if let Some(stamp) = self.stamp {
+            stamp.put(&mut out);
         }
         if let Some(target) = &self.target {
             target.put(&mut out);
@@ -327,7 +342,7 @@ impl Head {
     /// The head of an entity's row.
     pub(crate) fn parse(row: &[u8]) -> Result<Self, StoreError> {
         match row.first() {
-            Some(&packed_edge::FLAG) => packed_edge::head(row),
+            Some(flags) if flags & !IS_STAMPED == packed_edge::FLAG => packed_edge::head(row),
             _ => Self::split_unpacked(row).map(|(head, _)| head),
         }
     }
@@ -335,7 +350,7 @@ impl Head {
     /// The head and the block of an entity's row.
     pub(crate) fn split<'r>(key: &[u8], row: &'r [u8]) -> Result<(Self, Cow<'r, [u8]>), StoreError> {
         match row.first() {
-            Some(&packed_edge::FLAG) => {
+            Some(flags) if flags & !IS_STAMPED == packed_edge::FLAG => {
                 packed_edge::unpack(key, row).map(|(head, block)| (head, block.into()))
             }
             _ => Self::split_unpacked(row).map(|(head, block)| (head, block.into())),
@@ -345,7 +360,10 @@ impl Head {
     fn split_unpacked(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
         let parse = || {
             let (&flags, rest) = row.split_first()?;
-            if flags & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED) != 0 {
+            if flags
+                & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED | IS_STAMPED)
+                != 0
+            {
                 return None;
             }
             let (index, mut rest) = rest.split_first_chunk()?;
@@ -353,6 +371,10 @@ impl Head {
             if flags & IS_NUMBERED != 0 {
                 let (number, behind) = rest.split_first_chunk()?;
                 (head.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
+            }
+            if flags & IS_STAMPED != 0 {
+                let (stamp, behind) = Stamp::split(rest)?;
+                (head.stamp, rest) = (Some(stamp), behind);
             }
             (head.deleted, head.is_truncated) = (flags & DELETED != 0, flags & IS_TRUNCATED != 0);
             if flags & HAS_TARGET != 0 {
@@ -459,6 +481,7 @@ pub(crate) fn parse_history_key(key: &[u8]) -> Result<Index, StoreError> {
 const HAS_TIMESTAMP: u8 = 1;
 const HAS_ORIGIN: u8 = 2;
 pub(crate) const HAS_SHARED_VALUES: u8 = 4;
+const HAS_STAMP: u8 = 8;
 
 /// What a truncated entity still needs of its first block. A snapshot has it with the oldest retained version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -495,16 +518,19 @@ impl Origin {
     }
 }
 
-/// A version as snapshots have it, and as history has one without shared values.
-pub(crate) fn put_history_row(out: &mut Vec<u8>, number: Option<Timestamp>, block: &[u8]) {
-    put_item(out, number, None, block);
-}
-
-/// A version as snapshots have it.
-pub(crate) fn put_item(out: &mut Vec<u8>, number: Option<Timestamp>, origin: Option<&Origin>, block: &[u8]) {
-    out.push(number.map_or(0, |_| HAS_TIMESTAMP) | origin.map_or(0, |_| HAS_ORIGIN));
+/// A version as snapshots have it, and as history has one without shared values. The log index is in its key.
+pub(crate) fn put_item(out: &mut Vec<u8>, when: When, origin: Option<&Origin>, block: &[u8]) {
+    let When { number, stamp, .. } = when;
+    out.push(
+        number.map_or(0, |_| HAS_TIMESTAMP)
+            | stamp.map_or(0, |_| HAS_STAMP)
+            | origin.map_or(0, |_| HAS_ORIGIN),
+    );
     if let Some(number) = number {
         out.extend_from_slice(&number.0.to_le_bytes());
+    }
+    if let Some(stamp) = stamp {
+        stamp.put(out);
     }
     if let Some(origin) = origin.map(Origin::encode) {
         out.put_u32_le(u32::try_from(origin.len()).expect("keys are bounded"));
@@ -513,17 +539,31 @@ pub(crate) fn put_item(out: &mut Vec<u8>, number: Option<Timestamp>, origin: Opt
     out.extend_from_slice(block);
 }
 
-/// The flags of a version's row, its explicit timestamp, and the rest.
-pub(crate) fn split_version_prefix(row: &[u8]) -> Result<(u8, Option<Timestamp>, &[u8]), StoreError> {
-    let parsed = match row.split_first() {
-        Some((&flags, _)) if flags & !(HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES) != 0 => None,
-        Some((&flags, rest)) if flags & HAS_TIMESTAMP == 0 => Some((flags, None, rest)),
-        Some((&flags, rest)) => rest
-            .split_first_chunk()
-            .map(|(number, rest)| (flags, Some(Timestamp(u64::from_le_bytes(*number))), rest)),
-        None => None,
+/// The flags of a version's row, when it was written, and the rest.
+pub(crate) fn split_version_prefix(index: Index, row: &[u8]) -> Result<(u8, When, &[u8]), StoreError> {
+    let parse = || {
+        let known = HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES | HAS_STAMP;
+        let ((&flags, mut rest), mut when) =
+            (row.split_first().filter(|(flags, _)| *flags & !known == 0)?, When::at(index));
+        if flags & HAS_TIMESTAMP != 0 {
+            let (number, behind) = rest.split_first_chunk()?;
+            (when.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
+        }
+        if flags & HAS_STAMP != 0 {
+            let (stamp, behind) = Stamp::split(rest).filter(|_| when.number.is_some())?;
+            (when.stamp, rest) = (Some(stamp), behind);
+        }
+        Some((flags, when, rest))
     };
-    parsed.ok_or(StoreError::Damaged("a version"))
+    parse().ok_or(StoreError::Damaged("a version"))
+}
+
+/// Whether an item of a snapshot has a format of feature level 10.
+pub(crate) fn names_commit(key: &[u8], value: &[u8]) -> bool {
+    match table_of(key) {
+        Some(NODE | OUT) => value.first().is_some_and(|flags| flags & HAS_STAMP != 0),
+        table => table == Some(USER),
+    }
 }
 
 /// Splits off bytes that begin with their length.
@@ -536,14 +576,15 @@ pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 #[derive(Debug, Default)]
 pub(crate) struct VersionItem<'i> {
     pub(crate) timestamp: Option<Timestamp>,
+    stamp: Option<Stamp>,
     pub(crate) origin: Option<Origin>,
     pub(crate) block: &'i [u8],
 }
 
 impl<'i> VersionItem<'i> {
     pub(crate) fn parse(value: &'i [u8]) -> Result<Self, StoreError> {
-        let (flags, timestamp, rest) = split_version_prefix(value)?;
-        let parts = match flags & !HAS_TIMESTAMP {
+        let (flags, When { number: timestamp, stamp, .. }, rest) = split_version_prefix(Index::ZERO, value)?;
+        let parts = match flags & !(HAS_TIMESTAMP | HAS_STAMP) {
             0 => Some((None, rest)),
             HAS_ORIGIN => {
                 split_counted(rest).and_then(|(origin, block)| Some((Some(Origin::parse(origin)?), block)))
@@ -551,7 +592,11 @@ impl<'i> VersionItem<'i> {
             _ => None,
         };
         let (origin, block) = parts.ok_or(StoreError::Damaged("a version"))?;
-        Ok(Self { timestamp, origin, block })
+        Ok(Self { timestamp, stamp, origin, block })
+    }
+
+    pub(crate) fn when(&self, index: Index) -> When {
+        When { index, number: self.timestamp, stamp: self.stamp }
     }
 }
 

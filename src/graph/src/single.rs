@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Block, Change, Cid, Generation, GraphOperation, Marks, OperationError, Outcome,
     command::{self, Fingerprint, KIND_EXTRAS, VERSION},
+    commit::Preamble,
     mvcc::reader::MvccReader,
     operation::check_label,
     outcome::{decode_outcome, encode_outcome},
@@ -79,7 +80,7 @@ impl Extras {
     /// Whether an entry has any.
     #[must_use]
     pub fn are_in(entry: &[u8]) -> bool {
-        entry.starts_with(&[VERSION, KIND_EXTRAS])
+        Preamble::split(entry).1.starts_with(&[VERSION, KIND_EXTRAS])
     }
 
     /// The first block of a new node with its marks.

@@ -82,6 +82,8 @@ pub struct Export<V> {
     last: Vec<u8>,
     /// A row to write instead of the stored one with its key.
     substitute: Option<Item>,
+    /// Whether the stream leaves out commits and users.
+    omits_commits: bool,
     stage: Stage,
     rows: u64,
     digest: u128,
@@ -106,19 +108,31 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
     Ok(Export::new(view, state, header))
 }
 
-/// Exports a partition under the lowest feature level that has its formats, so that older programs read the stream.
+/// Exports a partition under the lowest feature level that has its formats, so that older programs read the stream. It names commits
+/// only for a reader of their level.
 #[cfg(feature = "node")]
 #[doc(hidden)]
-pub fn export_compatible<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
+pub fn export_compatible<V: ReadView>(
+    view: V,
+    group: GroupId,
+    readable: FeatureLevel,
+) -> Result<Export<V>, StoreError> {
+    let (omits_commits, mut omitted) = (readable < FeatureLevel::COMMIT_IDS, 0_u128);
+    if omits_commits {
+        _ = content::plain(&view, group, rows::USER..=rows::USER, None, &mut |key, row| {
+            omitted = omitted.wrapping_add(row_sum(key, row));
+            ControlFlow::Continue(())
+        })?;
+    }
     let stored = level::level_of(&view, group)?;
     let stored_row = level::row_with(stored, level::activation_of(&view, group)?);
     let (key, row) = (level::key(group), level::row(stored.partition_format()));
     let mut export = export(view, group)?;
     if let Stage::Header(header) = &mut export.stage {
-        let without = header.digest.wrapping_sub(row_sum(&key, &stored_row));
+        let without = header.digest.wrapping_sub(row_sum(&key, &stored_row)).wrapping_sub(omitted);
         header.digest = without.wrapping_add(row_sum(&key, &row));
     }
-    Ok(Export { substitute: Some((key, row)), ..export })
+    Ok(Export { substitute: Some((key, row)), omits_commits, ..export })
 }
 
 impl<V: ReadView> Iterator for Export<V> {
@@ -145,7 +159,17 @@ impl<V: ReadView> Iterator for Export<V> {
 impl<V: ReadView> Export<V> {
     pub(super) fn new(view: V, state: State, header: SnapshotHeader) -> Self {
         let (group, stage) = (header.group, Stage::Header(header));
-        Self { view, group, state, last: Vec::new(), substitute: None, stage, rows: 0, digest: 0 }
+        Self {
+            view,
+            group,
+            state,
+            last: Vec::new(),
+            substitute: None,
+            omits_commits: false,
+            stage,
+            rows: 0,
+            digest: 0,
+        }
     }
 
     /// The next frame of rows, or the trailer where there are none.
@@ -157,9 +181,11 @@ impl<V: ReadView> Export<V> {
         state.scan(&self.view, self.group, after, &mut |key, value| {
             last.clear();
             last.extend_from_slice(key);
-            if counts(key) {
+            let is_stripped = self.omits_commits && rows::names_commit(key, value);
+            if counts(key) && !(is_stripped && content::is_plain(key)) {
                 let substitute = self.substitute.as_ref().filter(|row| row.0 == key);
-                let value = substitute.map_or(value, |row| &row.1[..]);
+                let stripped = is_stripped.then(|| without_stamp(value)).flatten();
+                let value = stripped.as_deref().or(substitute.map(|row| &row.1[..])).unwrap_or(value);
                 put_row(&mut frame, &key[4..], value);
                 digest = digest.wrapping_add(state.sum(key, value));
                 rows += 1;
@@ -191,6 +217,18 @@ impl<V: ReadView> Export<V> {
         out.put_slice(&body);
         out.freeze()
     }
+}
+
+/// `None`: the version is damaged, which whoever reads it finds.
+fn without_stamp(version: &[u8]) -> Option<Vec<u8>> {
+    let (item, mut value) = (rows::VersionItem::parse(version).ok()?, Vec::with_capacity(version.len()));
+    rows::put_item(
+        &mut value,
+        rows::When { stamp: None, ..item.when(Index::ZERO) },
+        item.origin.as_ref(),
+        item.block,
+    );
+    Some(value)
 }
 
 pub(super) fn put_row(frame: &mut BytesMut, key: &[u8], value: &[u8]) {
@@ -284,6 +322,9 @@ fn inspect_all(
             }
             check_item(&header, version, &item, &value)?;
             if version == OF_CONTENT {
+                if level > FeatureLevel::FIRST && rows::names_commit(&item, &value) {
+                    level = level.max(FeatureLevel::COMMIT_IDS);
+                }
                 take(&mut builder, &item, &value, &mut Unwritten)?;
             }
         }

@@ -178,7 +178,7 @@ impl Stored {
             ControlFlow::Break(())
         })?;
         let (index, row) = first.ok_or(StoreError::Damaged("an entity's first version"))?;
-        Ok((index, shared_values::read(&self.key, &row, &mut |key| view.get(key))?.1))
+        Ok((index, shared_values::read(&self.key, index, &row, &mut |key| view.get(key))?.1))
     }
 
     /// The version with this log index, current or superseded.
@@ -188,8 +188,7 @@ impl Stored {
         }
         let row = get(&rows::history_key(&self.key, index))?
             .ok_or(StoreError::Damaged("a version that is missing"))?;
-        let (number, block) = shared_values::read(&self.key, &row, get)?;
-        Ok((When { index, number }, block))
+        shared_values::read(&self.key, index, &row, get)
     }
 
     /// The entity as it was in one of its versions.
@@ -198,7 +197,7 @@ impl Stored {
         if when.index == head.index {
             return Ok(self);
         }
-        (head.index, head.number) = (when.index, when.number);
+        head.set_when(when);
         (head.version, head.generation, head.deleted) = match Block::decode(&block) {
             Ok(Block::Version(version)) => (
                 Some(Cid::of(&block)),
@@ -399,7 +398,7 @@ impl Stored {
         let before = self.head.clone();
         (self.head.version, self.head.generation) = (Some(version), generation);
         self.head.deleted = deleted;
-        (self.head.index, self.head.number) = (when.index, when.number);
+        self.head.set_when(when);
         self.block = block;
         self.write_head(rows, false);
         match self.head.target {
@@ -473,9 +472,9 @@ impl Builder {
         row: &Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
-        let VersionItem { timestamp, origin, block } = VersionItem::parse(row)?;
-        let (when, block) = (When { index, number: timestamp }, row.slice_ref(block));
-        let Some(origin) = origin else { return self.take(key, when, block, rows) };
+        let item = VersionItem::parse(row)?;
+        let (when, block) = (item.when(index), row.slice_ref(item.block));
+        let Some(origin) = item.origin else { return self.take(key, when, block, rows) };
         self.begin_truncated(key, origin, when, block, rows)?;
         self.log_change(when, None, rows);
         Ok(())

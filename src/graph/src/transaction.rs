@@ -27,6 +27,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     Block, Cid, Generation, Kind, VersionBlock,
     command::{self, Fingerprint, KIND_ADVANCE, KIND_TRANSACTION, RequestId},
+    commit::Stamp,
     cursor::Row,
     machine::{Applying, ENTITY_BYTES_MAX},
     outcome::GraphError,
@@ -138,11 +139,15 @@ pub(super) struct Intent {
     pub(super) since: u64,
     pub(super) block: Vec<u8>,
     pub(super) then: Option<Vec<u8>>,
+    /// From feature level 10 it follows the other fields.
+    #[serde(skip)]
+    stamp: Option<Stamp>,
 }
 
 impl Intent {
     pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
-        postcard::from_bytes(row).map_err(|_| StoreError::Damaged("an intent"))
+        let (intent, rest) = postcard::take_from_bytes(row).map_err(|_| StoreError::Damaged("an intent"))?;
+        Ok(Self { stamp: Stamp::split(rest).map(|(stamp, _)| stamp), ..intent })
     }
 
     fn may_change_life(&self) -> bool {
@@ -585,78 +590,11 @@ impl Applying<'_> {
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }
 
-    /// Writes the second version of an entity that one transaction has both created and changed.
-    fn follow(&mut self, mut entity: Stored, then: Option<Vec<u8>>, when: When) -> Result<(), StoreError> {
-        let Some(then) = then else { return Ok(()) };
-        let (block, generation) = (Bytes::from(then), Generation::FIRST);
-        let next =
-            Next { version: Cid::of(&block), generation, deleted: false, when, activation: self.activation };
-        self.log_change(entity.identity, entity.head.kind(), when, Some(entity.head.index));
-        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
-    }
-
-    /// Removes a row, and returns its value if it existed.
-    fn take(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let row = self.overlay.get(key)?;
-        if let Some(row) = &row {
-            self.overlay.remove(key, Before::Value(row.clone()));
-        }
-        Ok(row)
-    }
-}
-
-impl txn::Rows for Applying<'_> {
-    type Write = Write;
-    type Read = Seen;
-    type Error = StoreError;
-
-    fn clock(&mut self) -> Result<Timestamp, StoreError> {
-        Ok(self.clock)
-    }
-
-    fn set_clock(&mut self, to: Timestamp) -> Result<(), StoreError> {
-        self.clock = to;
-        // Later versions have their own timestamps, so one row is enough.
-        let index = self.activation.map_or(self.index, |activation| activation.index);
-        let key = rows::key(self.group, CLOCK, &[&index.0.to_be_bytes()]);
-        self.overlay.replace(&key, &to.0.to_le_bytes())
-    }
-
-    fn holder(&mut self, write: &Write) -> Result<Option<Holder>, StoreError> {
-        self.holder_of(&write.place.row(self.group))
-    }
-
-    fn fits(&mut self, write: &Write) -> Result<bool, StoreError> {
-        let current = self.current(&write.place)?;
-        Ok(match (Block::decode(&write.block), current) {
-            (Ok(Block::Version(next)), Some(current)) => {
-                let head = &current.head;
-                let begins_anew = head.deleted && !next.deleted;
-                let generation = if begins_anew { head.generation.next() } else { head.generation };
-                next.previous == current.version()
-                    && next.generation == generation
-                    && !(head.deleted && next.deleted)
-            }
-            (Ok(Block::Node(_) | Block::Edge(_)), None) => true,
-            _ => false,
-        })
-    }
-
-    fn is_as_read(&mut self, read: &Seen) -> Result<bool, StoreError> {
-        let version = self.current(&read.place)?.map(|current| *current.version().digest());
-        Ok(version == read.version
-            && (mutant!(M259) || self.holder_of(&read.place.row(self.group))?.is_none()))
-    }
-
-    fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, StoreError> {
-        self.validate_one_phase(since, reads)
-    }
-
-    fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {
-        let when = self.when(at);
+    fn write_version(&mut self, write: Write, at: Timestamp, stamp: Option<Stamp>) -> Result<(), StoreError> {
+        let when = When { stamp, ..self.when(at) };
         // An entity has one version per log index, so a first version that is followed at once takes the index before.
         let first = match write.then {
-            Some(_) => When { index: Index(self.index.0 - 1), number: Some(at) },
+            Some(_) => When { index: Index(self.index.0 - 1), number: Some(at), stamp },
             None => when,
         };
         let (group, block) = (self.group, Bytes::from(write.block));
@@ -699,6 +637,82 @@ impl txn::Rows for Applying<'_> {
         }
     }
 
+    /// Writes the second version of an entity that one transaction has both created and changed.
+    fn follow(&mut self, mut entity: Stored, then: Option<Vec<u8>>, when: When) -> Result<(), StoreError> {
+        let Some(then) = then else { return Ok(()) };
+        let (block, generation) = (Bytes::from(then), Generation::FIRST);
+        let next =
+            Next { version: Cid::of(&block), generation, deleted: false, when, activation: self.activation };
+        self.log_change(entity.identity, entity.head.kind(), when, Some(entity.head.index));
+        entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
+    }
+
+    /// Removes a row, and returns its value if it existed.
+    fn take(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let row = self.overlay.get(key)?;
+        if let Some(row) = &row {
+            self.overlay.remove(key, Before::Value(row.clone()));
+        }
+        Ok(row)
+    }
+}
+
+impl txn::Rows for Applying<'_> {
+    type Write = Write;
+    type Read = Seen;
+    type Error = StoreError;
+
+    fn clock(&mut self) -> Result<Timestamp, StoreError> {
+        Ok(self.clock)
+    }
+
+    fn set_clock(&mut self, to: Timestamp) -> Result<(), StoreError> {
+        self.clock = to;
+        // Later versions have their own timestamps, so one row is enough.
+        let index = self.activation.map_or(self.index, |activation| activation.index);
+        let key = rows::key(self.group, CLOCK, &[&index.0.to_be_bytes()]);
+        self.overlay.replace(&key, &to.0.to_le_bytes())
+    }
+
+    fn has_strides(&self) -> bool {
+        self.has_commit_ids()
+    }
+
+    fn holder(&mut self, write: &Write) -> Result<Option<Holder>, StoreError> {
+        self.holder_of(&write.place.row(self.group))
+    }
+
+    fn fits(&mut self, write: &Write) -> Result<bool, StoreError> {
+        let current = self.current(&write.place)?;
+        Ok(match (Block::decode(&write.block), current) {
+            (Ok(Block::Version(next)), Some(current)) => {
+                let head = &current.head;
+                let begins_anew = head.deleted && !next.deleted;
+                let generation = if begins_anew { head.generation.next() } else { head.generation };
+                next.previous == current.version()
+                    && next.generation == generation
+                    && !(head.deleted && next.deleted)
+            }
+            (Ok(Block::Node(_) | Block::Edge(_)), None) => true,
+            _ => false,
+        })
+    }
+
+    fn is_as_read(&mut self, read: &Seen) -> Result<bool, StoreError> {
+        let version = self.current(&read.place)?.map(|current| *current.version().digest());
+        Ok(version == read.version
+            && (mutant!(M259) || self.holder_of(&read.place.row(self.group))?.is_none()))
+    }
+
+    fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, StoreError> {
+        self.validate_one_phase(since, reads)
+    }
+
+    fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {
+        let stamp = self.write_stamp(&write.block, false);
+        self.write_version(write, at, stamp)
+    }
+
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
         let Write { place, block, then } = write;
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
@@ -707,8 +721,10 @@ impl txn::Rows for Applying<'_> {
         if !mutant!(M294) {
             self.resolved.remove(&holder.attempt);
         }
-        let intent = Intent { holder, since: self.index.0, block, then };
-        let intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
+        let stamp = self.write_stamp(&block, true);
+        let intent = Intent { holder, since: self.index.0, block, then, stamp };
+        let mut intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
+        stamp.inspect(|stamp| stamp.put(&mut intent));
         let key = rows::key(self.group, INTENT, &[&place.0]);
         if self.held.len() < bound!(COPIED_LOCKS_MAX, 2) || self.held.contains_key(&held) {
             self.held.insert(held.clone(), Bytes::copy_from_slice(clock));
@@ -744,7 +760,8 @@ impl txn::Rows for Applying<'_> {
             for (key, row) in &held {
                 let place = RowKey(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);
-                let Intent { block, then, .. } = Intent::parse(&damaged(self.overlay.get(&intent_key)?)?)?;
+                let Intent { block, then, stamp, .. } =
+                    Intent::parse(&damaged(self.overlay.get(&intent_key)?)?)?;
                 let write = Write { place, block, then };
                 if bytes > 0 && bytes + write.size() > page_bytes {
                     self.resolved.insert(attempt, key.clone());
@@ -756,7 +773,7 @@ impl txn::Rows for Applying<'_> {
                 self.take(&intent_key)?;
                 *self.locked -= 1;
                 if let Some(at) = decision {
-                    self.write(write, at)?;
+                    self.write_version(write, at, stamp)?;
                 }
             }
             match held.last().filter(|_| held.len() == bound!(HELD_AT_ONCE)) {

@@ -127,6 +127,7 @@ struct DiskState<S> {
     held: Held,
     absent: BTreeSet<PeerId>,
     anchors: TimeAnchors,
+    room: Arc<DiskSpaceMonitor>,
 }
 
 impl<S: GraphStore> DiskState<S> {
@@ -139,7 +140,12 @@ impl<S: GraphStore> DiskState<S> {
         let rewrite_bytes_max = bound!(defaults.rewrite_bytes_max, 2048).min(segment_bytes / 2);
         let options = WalOptions { segment_bytes, rewrite_bytes_max, ..defaults };
         let log_dir = data_dir.join("wal");
-        let disk = OsDisk::open(&log_dir)?.with_reserve(tuning.log.disk_reserve_bytes);
+        let (reserve_bytes, poll_interval) =
+            (tuning.log.disk_reserve_bytes, tuning.log.disk_full_poll_interval);
+        let room = Arc::new(DiskSpaceMonitor::new(data_dir.to_path_buf(), reserve_bytes, poll_interval));
+        // A member with a full disk may be needed.
+        room.use_reserve(first_state::is_there(data_dir)?);
+        let disk = OsDisk::open(&log_dir)?.with_shared_reserve(room.floor());
         let known = machine::stored_meta(&store)?;
         let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
         let living = living.map(|(group, _)| group).insert_all();
@@ -167,7 +173,7 @@ impl<S: GraphStore> DiskState<S> {
             meta: last.into_state(),
         };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held, absent, anchors })
+        Ok(Self { store, writer, recovery, held, absent, anchors, room })
     }
 }
 
@@ -177,7 +183,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
     }
 
     fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
-        let Self { store, mut writer, recovery, held, absent, anchors } = *self;
+        let Self { store, mut writer, recovery, held, absent, anchors, room } = *self;
         if let Some(torn) = &recovery.torn {
             kotoba_runtime::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -231,6 +237,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             append_epoch: 0.into(),
             append_counts: std::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
+            disks: crate::handle::disks::Disks::default(),
             flushes: Default::default(),
             health: watch::Sender::default(),
             draining: AtomicBool::new(false),
@@ -249,11 +256,6 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         });
 
         let views = Arc::new(KeptViews::default());
-        let room = Arc::new(DiskSpaceMonitor::new(
-            node.data_dir.to_owned(),
-            tuning.log.disk_reserve_bytes,
-            tuning.log.disk_full_poll_interval,
-        ));
         let living = graph_dir::living_nodes(&tuning.store);
         let applier = start_applier(&store, living, reader.clone(), &views, &shared, &room, &event_sender)?;
         let snapshots_dir = node.data_dir.join("snapshots");
@@ -306,6 +308,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             settings: DriverSettings {
                 persist_interval: tuning.store.persist_interval,
                 keep_bytes: tuning.raft.keep_bytes,
+                segment_bytes: tuning.log.segment_bytes,
                 segments_max: tuning.log.disk_budget_bytes / tuning.log.segment_bytes,
                 replica,
                 snapshots_dir,

@@ -24,6 +24,7 @@ extern crate kotoba_base;
 mod binder;
 mod context;
 mod csv;
+mod effect;
 mod error;
 mod eval;
 mod excerpt;
@@ -71,7 +72,7 @@ pub use self::numeric_id::NumericIds;
 #[doc(hidden)]
 pub use self::numeric_id::{derived_id, scan_for_ids};
 #[doc(hidden)]
-pub use self::procedures::HistoryProcedure;
+pub use self::procedures::GraphProcedure;
 pub use self::{
     context::Context,
     csv::{CsvFiles, CsvFormat, CsvPage, CsvReader},
@@ -103,6 +104,7 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
+    effect::Effect,
     eval::Same,
     literal::Literal,
     meter::map_bytes,

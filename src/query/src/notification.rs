@@ -1,4 +1,5 @@
-//! Notifications: what is suspicious about a statement that works. Their codes and texts are Neo4j's, which tools match.
+//! Notifications: what is suspicious about a statement that works. Where Neo4j has the same, the codes and texts are its own, which
+//! tools match.
 
 use std::sync::{
     Arc,
@@ -70,6 +71,15 @@ pub(crate) struct Findings {
     pub(crate) names: Vec<NameUse>,
     /// Where a pattern begins whose parts nothing connects or restricts.
     pub(crate) cartesian_product: Option<usize>,
+    /// Where a `SET` reads a property that it has assigned, and its name.
+    pub(crate) old_value: Option<(usize, Arc<str>)>,
+}
+
+impl Findings {
+    /// Whether there is a notification whatever the graph holds.
+    fn has_certain(&self) -> bool {
+        self.cartesian_product.is_some() || self.old_value.is_some()
+    }
 }
 
 /// The notifications of one statement. A name that a graph has known once is not checked again.
@@ -85,18 +95,24 @@ impl Checks {
     /// `None`: the statement can have no such notification.
     pub(super) fn new(text: &str, findings: Findings) -> Option<Self> {
         let open = AtomicU64::new((0..findings.names.len()).map(|place| 1 << place).sum());
-        let has_any = !findings.names.is_empty() || findings.cartesian_product.is_some();
+        let has_any = !findings.names.is_empty() || findings.has_certain();
         has_any.then(|| Self { text: text.into(), findings, open })
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        self.open.load(Relaxed) == 0 && self.findings.cartesian_product.is_none()
+        self.open.load(Relaxed) == 0 && !self.findings.has_certain()
     }
 
     pub(super) async fn run(&self, graph: &mut dyn DynGraph, schema: &Schema) -> Vec<Notification> {
         let (open, mut found) = (self.open.load(Relaxed), Vec::new());
         found.extend(
             self.findings.cartesian_product.map(|at| cartesian_product(Position::in_text(&self.text, at))),
+        );
+        found.extend(
+            self.findings
+                .old_value
+                .iter()
+                .map(|(at, name)| old_value(name, Position::in_text(&self.text, *at))),
         );
         for (place, used) in
             self.findings.names.iter().enumerate().filter(|(place, _)| open >> place & 1 == 1)
@@ -152,6 +168,22 @@ impl NameUse {
             category: "UNRECOGNIZED".into(),
             position: Some(Position::in_text(text, offset_of_name(text, self.at, &self.name, self.kind))),
         }
+    }
+}
+
+fn old_value(name: &str, position: Position) -> Notification {
+    Notification {
+        code: "Kotoba.ClientNotification.Statement.SetReadsOldValue".into(),
+        title: "This SET reads a property that it has assigned.".into(),
+        description: format!(
+            "The assignments of one SET read before any of them writes, so this is the old value of {}. Use a second SET clause for \
+             the new one.",
+            excerpt(name)
+        )
+        .into(),
+        severity: Severity::Warning,
+        category: "GENERIC".into(),
+        position: Some(position),
     }
 }
 

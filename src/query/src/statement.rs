@@ -7,6 +7,7 @@ use kotoba_base::limits::STATEMENT_BYTES_MAX;
 use super::{
     binder::{BoundStatement, bind},
     context::Context,
+    effect::{Effect, operators},
     error::Error,
     eval::evaluate,
     executor::{ExecutionContext, Pipeline, Row, Run, rows_bytes},
@@ -95,6 +96,18 @@ impl Statement {
     #[doc(hidden)]
     pub fn changes_users(&self) -> bool {
         self.mode != Mode::Explain && self.bound.user_command.is_some()
+    }
+
+    /// The most that it can do.
+    #[doc(hidden)]
+    pub fn effect(&self) -> Effect {
+        if self.mode == Mode::Explain { Effect::Read } else { self.bound.effect }
+    }
+
+    /// Whether it calls `db.erase`. It then writes nothing.
+    #[doc(hidden)]
+    pub fn erases(&self) -> bool {
+        self.mode != Mode::Explain && self.bound.erases
     }
 
     /// What it would gain from a projection.
@@ -202,18 +215,8 @@ impl Statement {
     /// Whether it has `TERMINATE TRANSACTIONS`, which leaves the graph as it is and yet is no read.
     #[doc(hidden)]
     pub fn terminates(&self) -> bool {
-        let (mut plan, mut inner) = (&self.bound.plan, Vec::new());
-        loop {
-            for operator in plan {
-                if matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *TERMINATE)
-                {
-                    return true;
-                }
-                inner.extend(operator.plans());
-            }
-            let Some(next) = inner.pop() else { return false };
-            plan = next;
-        }
+        let is_termination = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *TERMINATE);
+        self.bound.effect == Effect::Irreversible && operators(&self.bound.plan).any(is_termination)
     }
 
     /// Under EXPLAIN too it is that of the statement itself: tools tell reads from writes by it.
@@ -330,6 +333,7 @@ impl<G: Graph> Cursor<G> {
         if self.bound.writes {
             self.session.graph.end_changes().await?;
         }
+        self.session.run.notifications.extend(self.session.graph.take_notifications());
         Ok(())
     }
 

@@ -76,7 +76,7 @@ pub struct NodeConfig {
     pub replication: ReplicationConfig,
     pub membership: MembershipConfig,
     /// How long a member is missing before its replicas are rebuilt; `None`: for ever.
-    pub rebuild_after: Option<Duration>,
+    pub rebuild_after: kotoba_rpc::types::settings::Setting<Option<Duration>>,
     /// The highest feature level that the node says it can do.
     pub max_feature_level: FeatureLevel,
     /// Where it serves Neo4j's drivers, if it does.

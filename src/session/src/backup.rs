@@ -2,9 +2,13 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::{GroupId, ReadMode};
+use kotoba_consensus::{
+    placement::Register,
+    raft::{GroupId, ReadMode},
+};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
 use kotoba_node::handle::ReadUntil;
@@ -15,19 +19,38 @@ use tokio::time::{sleep, timeout};
 use super::{PAUSE, TransactionManager, commit::proposal::ANSWER, read::requests::PartitionRead};
 
 impl TransactionManager {
-    /// Returns when everything below a fresh timestamp is written, and nothing more will be.
-    pub fn begin_backup(self: &Arc<Self>) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
+    /// Returns when everything below a fresh timestamp is written, and nothing more will be. The client reads the
+    /// formats of a feature level.
+    pub fn begin_backup(
+        self: &Arc<Self>,
+        readable: FeatureLevel,
+    ) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
             let shared = &self.router.handle.shared;
             let is_latest = self.hears_meta_group().await?;
             // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
-            let is_unused = shared.reserved.load(Ordering::Acquire) == 0 && shared.registers().version() == 0;
+            let is_unused = shared.reserved.load(Ordering::Acquire) == 0
+                && [Register::Catalogue, Register::Users]
+                    .iter()
+                    .all(|register| shared.registers().get(*register).is_empty());
+            let has_settings = readable.min(shared.level()) >= FeatureLevel::COMMIT_IDS;
+            let registers = || {
+                let mut registers = Arc::unwrap_or_clone(shared.registers());
+                // Even empty settings tell a restore that the backup implies no older defaults.
+                if has_settings {
+                    registers.set(Register::Settings, self.settings().encode());
+                }
+                if has_settings { registers } else { registers.below_level_10() }.encode().into()
+            };
             if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
-                return Ok(v1::BeginBackupResponse::default());
+                return Ok(v1::BeginBackupResponse {
+                    number: 0,
+                    registers: if has_settings { registers() } else { Bytes::new() },
+                });
             }
             // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
             self.allocate_timestamp(self.deadline()).await?;
-            let registers = shared.registers().encode().into();
+            let registers = registers();
             let mut reader = self.begin().await?;
             reader.only_reads();
             // Every intent blocks one of these two reads.

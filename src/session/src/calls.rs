@@ -18,7 +18,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors,
 };
-use kotoba_txn::{LeaderWindow, LogEnd, Timestamp};
+use kotoba_txn::{LeaderWindow, LogEnd, Requester, Timestamp};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -59,6 +59,10 @@ pub(super) enum Call {
     Closed(Vec<u32>),
     /// Asks for the last erasure that the node has removed from its files.
     Scrubbed,
+    /// From feature level 10.
+    CommitTimestamp {
+        registers_version: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -137,7 +141,11 @@ impl TransactionManager {
         match postcard::from_bytes(request).map_err(|_| unreadable())? {
             Call::FanOut(request) => self.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
             Call::Timestamp { is_for_leader, registers_version } => {
-                self.grant(is_for_leader, registers_version).await.map(Reply::Timestamp)
+                let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
+                self.grant(requester, registers_version).await.map(Reply::Timestamp)
+            }
+            Call::CommitTimestamp { registers_version } => {
+                self.grant(Requester::Committer, registers_version).await.map(Reply::Timestamp)
             }
             Call::Admission(request) => Ok(Reply::Admission(self.serve_admission(request).await)),
             Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.ask_fence(FenceCommand::LogEnd).await)),

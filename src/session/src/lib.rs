@@ -18,6 +18,7 @@ mod calls;
 mod closed;
 mod commit;
 mod contention;
+mod effects;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod history;
@@ -26,6 +27,7 @@ mod projection;
 mod read;
 mod schema;
 mod search;
+mod settings;
 pub mod statement;
 pub mod supervision;
 mod timestamp;
@@ -113,6 +115,8 @@ pub struct TransactionManager {
     closing: ClosingService,
     /// The memory of all statements and transactions.
     pool: Pool,
+    /// The part of it that consumers of the change feed hold.
+    feed_pool: Pool,
     budget: Budget,
     pub scheduler: Arc<Scheduler>,
     registry: Registry,
@@ -162,6 +166,7 @@ impl TransactionManager {
             shared_snapshot: SharedSnapshot::default(),
             batch_gate: BatchGate::default(),
             closing: ClosingService::default(),
+            feed_pool: pool.child(),
             pool,
             budget,
             scheduler,
@@ -182,6 +187,7 @@ impl TransactionManager {
         kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
         kotoba_runtime::spawn(history::retention::advance(Arc::downgrade(&transactions)));
         kotoba_runtime::spawn(history::retention::collect(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(history::purge::run(Arc::downgrade(&transactions)));
         ClosingService::start(&transactions);
         SearchService::start(&transactions, index_directory);
         Ok(transactions)
@@ -255,6 +261,8 @@ impl TransactionManager {
             locality: Locality::Distributed,
             read_time: ReadTime::Current,
             feed: None,
+            is_pinned: false,
+            effects: None,
         }
     }
 
@@ -284,6 +292,10 @@ impl TransactionManager {
 
     fn can_stage(&self) -> bool {
         self.router.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
+    }
+
+    fn has_commit_ids(&self) -> bool {
+        self.router.handle.shared.level() >= FeatureLevel::COMMIT_IDS
     }
 
     /// Waits for a feature level, which a new or upgraded cluster reaches by itself.
@@ -334,6 +346,9 @@ pub struct Transaction {
     read_time: ReadTime,
     /// The feed of a `db.changes` between two pages, and where it ends.
     feed: Option<Box<(history::feed::FeedReader, Timestamp)>>,
+    /// A statement has observed the start timestamp itself, which no validation can vouch for at another one.
+    is_pinned: bool,
+    effects: Option<Box<effects::Effects>>,
 }
 
 /// Whether a transaction reads the current snapshot or a historical one.

@@ -40,6 +40,7 @@ mod oracle;
 mod participant;
 mod read_tracker;
 mod single_node;
+mod stride;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -55,7 +56,7 @@ pub use self::{
     footprint::Footprint,
     lock_resolver::{LockAction, LockResolver, Reader},
     lock_table::{HotKeys, LockStatus, LockTable},
-    oracle::{ClockReading, LeaderWindow, Oracle},
+    oracle::{ClockReading, LeaderWindow, Oracle, Requester},
     participant::{Entry, Outcome, Rows, Validity, apply},
     read_tracker::ReadTracker,
     single_node::{AppendCounts, SingleNodeCommit, WriteScope},

@@ -1,7 +1,7 @@
 //! The timestamp oracle: the meta group's leader, the only issuer of timestamps.
 
 use alloc::vec::Vec;
-use core::mem::take;
+use core::mem::{replace, take};
 
 use kotoba_consensus::raft::Index;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,17 @@ pub struct LeaderWindow {
     pub after: Timestamp,
     /// The inclusive upper bound.
     pub through: Timestamp,
+}
+
+/// What a timestamp is requested for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requester {
+    /// A new partition leader, or a caller that does not say.
+    Leader,
+    /// A two-phase commit, which shares its timestamp with no other.
+    Committer,
+    /// Any other caller.
+    Reader,
 }
 
 /// How far the wall clock may drift from the last anchor before a new one is logged.
@@ -38,6 +49,8 @@ pub struct Oracle<T> {
     inherited: Index,
     /// How many timestamps are reserved at a time.
     share: u64,
+    /// Only multiples of this are issued.
+    stride: u64,
     /// The last timestamp that was issued, or may have been. `None` until all reservations of earlier leaders are known.
     last: Option<Timestamp>,
     reserved: Timestamp,
@@ -63,6 +76,7 @@ impl<T> Oracle<T> {
         Self {
             inherited,
             share,
+            stride: 1,
             last: None,
             reserved: Timestamp::ZERO,
             due: Timestamp::ZERO,
@@ -73,6 +87,15 @@ impl<T> Oracle<T> {
             in_round: Vec::new(),
             confirmed: Vec::new(),
         }
+    }
+
+    /// Leaves partitions room behind each timestamp from now on: see [`Timestamp::STRIDE`].
+    pub const fn use_strides(&mut self) {
+        self.stride = Timestamp::STRIDE;
+    }
+
+    fn next(&self) -> Option<Timestamp> {
+        Some(Timestamp((self.last?.0 + 1).max(self.due.0).next_multiple_of(self.stride)))
     }
 
     /// The leader has applied its log up to `index`, and timestamps are reserved up to `reserved`.
@@ -121,7 +144,7 @@ impl<T> Oracle<T> {
     /// The reservation that the next timestamp has to wait for, if any.
     #[must_use]
     pub fn shortfall(&self) -> Option<Timestamp> {
-        (Timestamp(self.last?.0 + 1).max(self.due) > self.reserved).then_some(self.asked_for)
+        (self.next()? > self.reserved).then_some(self.asked_for)
     }
 
     /// Whether to start a heartbeat round. All requesters waiting now get a timestamp once it confirms leadership.
@@ -149,25 +172,34 @@ impl<T> Oracle<T> {
     /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
-        self.answer_telling(|_| true).map(|(window, askers)| (window.through, askers))
+        self.answer_telling(|_| Requester::Leader).map(|(window, askers)| (window.through, askers))
     }
 
-    /// Like [`Self::answer`], where `may_lead` tells which requesters may be new partition leaders. The issued timestamp is the upper
-    /// bound of the returned window.
+    /// Like [`Self::answer`], but only one committer is among them: call it again for the others. The issued timestamp is the
+    /// upper bound of the returned window.
     #[must_use]
-    pub fn answer_telling(&mut self, may_lead: impl Fn(&T) -> bool) -> Option<(LeaderWindow, Vec<T>)> {
+    pub fn answer_telling(&mut self, kind: impl Fn(&T) -> Requester) -> Option<(LeaderWindow, Vec<T>)> {
         if mutant!(M197) {
             self.confirmed.append(&mut self.waiting);
         }
-        let next = Timestamp(self.last?.0 + 1).max(self.due);
+        let next = self.next()?;
         if self.confirmed.is_empty() || next > self.reserved {
             return None;
         }
         self.last = Some(next);
-        if self.confirmed.iter().any(may_lead) && !mutant!(M204) {
+        if self.confirmed.iter().any(|who| kind(who) == Requester::Leader) && !mutant!(M204) {
             self.succession = next;
         }
-        Some((LeaderWindow { after: self.succession, through: next }, take(&mut self.confirmed)))
+        let mut has_committer = false;
+        let is_served = |who: &mut T| kind(who) != Requester::Committer || !replace(&mut has_committer, true);
+        let served = self.confirmed.extract_if(.., is_served).collect();
+        Some((LeaderWindow { after: self.succession, through: next }, served))
+    }
+
+    /// Whether confirmed requesters are left without a timestamp.
+    #[must_use]
+    pub const fn has_confirmed(&self) -> bool {
+        !self.confirmed.is_empty()
     }
 
     /// The requesters that get no timestamp here any more, and must ask the next leader.

@@ -22,6 +22,11 @@ pub trait Rows {
     /// Sets the clock.
     fn set_clock(&mut self, to: Timestamp) -> Result<(), Self::Error>;
 
+    /// Whether the oracle issues timestamps in [strides](Timestamp::STRIDE).
+    fn has_strides(&self) -> bool {
+        false
+    }
+
     /// The holder of the lock on a write's row.
     fn holder(&mut self, write: &Self::Write) -> Result<Option<Holder>, Self::Error>;
 
@@ -201,7 +206,8 @@ pub fn apply<R: Rows>(
             if !rows.fits(&write)? {
                 return Ok(Outcome::Refused);
             }
-            let at = raise(rows, after)?;
+            let clock = raise(rows, after)?;
+            let at = if rows.has_strides() { raise(rows, clock.for_single_write(true))? } else { clock };
             rows.write(write, at)?;
             Outcome::Written(at)
         }
@@ -304,7 +310,11 @@ fn commit_one_phase<R: Rows>(
             return Ok(Outcome::Refused);
         }
     }
-    let at = raise(rows, from)?;
+    let clock = raise(rows, from)?;
+    let Some(at) = (if rows.has_strides() { clock.for_one_phase() } else { Some(clock) }) else {
+        return Ok(if_locked);
+    };
+    raise(rows, at)?;
     for write in writes {
         rows.write(write, at)?;
     }

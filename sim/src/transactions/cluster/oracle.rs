@@ -4,14 +4,13 @@ use std::{cell::Cell, rc::Rc};
 
 use kotoba_db_cluster::{
     raft::Index,
-    txn::{LeaderWindow, Oracle, Timestamp},
+    txn::{LeaderWindow, Oracle, Requester, Timestamp},
 };
 
 /// A request for a timestamp.
 pub(crate) struct Waiter {
     pub(crate) answer: Rc<Cell<Option<LeaderWindow>>>,
-    /// It comes from a newly elected partition leader.
-    pub(crate) is_leader: bool,
+    pub(crate) requester: Requester,
 }
 
 struct Deposed {
@@ -45,7 +44,7 @@ impl OracleGroup {
             log: Vec::new(),
             committed: 0,
             applied: 0,
-            leader: Oracle::new(Index::ZERO, reservation),
+            leader: oracle(Index::ZERO, reservation),
             is_in_round: false,
             deposed: Vec::new(),
             highest: Timestamp::ZERO,
@@ -76,7 +75,7 @@ impl OracleGroup {
             } else {
                 self.is_in_round = self.leader.begin_round();
             }
-            if self.has_fences && self.leader.needs_barrier(|waiter| waiter.is_leader) {
+            if self.has_fences && self.leader.needs_barrier(is_leader) {
                 self.log_barrier(self.log.len());
                 self.barrier = Some(self.log.len());
             }
@@ -90,7 +89,7 @@ impl OracleGroup {
                 deposed.oracle.on_confirmed();
             }
             // It can commit no barrier.
-            if !(self.has_fences && deposed.oracle.needs_barrier(|waiter| waiter.is_leader)) {
+            if !(self.has_fences && deposed.oracle.needs_barrier(is_leader)) {
                 issue(&mut deposed.oracle, &mut self.highest);
             }
             // No quorum answers a new round.
@@ -124,15 +123,26 @@ impl OracleGroup {
         // The successor may have applied less than its predecessor.
         self.applied = self.applied.saturating_sub(lost);
         self.barrier = None;
-        let successor = Oracle::new(Index(self.log.len() as u64), self.reservation);
+        let successor = oracle(Index(self.log.len() as u64), self.reservation);
         let oracle = std::mem::replace(&mut self.leader, successor);
         let is_confirmed_late = std::mem::take(&mut self.is_in_round) && is_confirmed_late;
         self.deposed.push(Deposed { oracle, steps_down_at, is_confirmed_late });
     }
 }
 
+/// An oracle that reserves so many strides at a time.
+fn oracle(inherited: Index, reservation: u64) -> Oracle<Waiter> {
+    let mut oracle = Oracle::new(inherited, reservation * Timestamp::STRIDE);
+    oracle.use_strides();
+    oracle
+}
+
+fn is_leader(waiter: &Waiter) -> bool {
+    waiter.requester == Requester::Leader
+}
+
 fn issue(oracle: &mut Oracle<Waiter>, highest: &mut Timestamp) {
-    if let Some((window, waiters)) = oracle.answer_telling(|waiter| waiter.is_leader) {
+    while let Some((window, waiters)) = oracle.answer_telling(|waiter| waiter.requester) {
         *highest = window.through.max(*highest);
         waiters.iter().for_each(|waiter| waiter.answer.set(Some(window)));
     }

@@ -117,7 +117,8 @@ impl Commit {
                 }
                 Some(Output::AllocateTimestamp) => {
                     faults::stall(sim).await;
-                    coordinator.on_timestamp(window.insert(timestamps::allocate(sim).await).through);
+                    coordinator
+                        .on_timestamp(window.insert(timestamps::allocate_for_commit(sim).await).through);
                     faults::aim(sim, partition_of(self.primary));
                 }
                 Some(Output::Validate(at)) => {

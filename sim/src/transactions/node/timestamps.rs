@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use kotoba_db_cluster::txn::{LeaderWindow, Timestamp};
+use kotoba_db_cluster::txn::{LeaderWindow, Requester, Timestamp};
 
 use crate::{
     check::Verdict,
@@ -22,12 +22,17 @@ pub(super) async fn run_oracle(sim: Sim) {
 
 /// Returns a stable-leader window, which ends with the new timestamp.
 pub(crate) async fn allocate(sim: &Sim) -> LeaderWindow {
-    request(sim, false).await
+    request(sim, Requester::Reader).await
+}
+
+/// The same for a two-phase commit.
+pub(super) async fn allocate_for_commit(sim: &Sim) -> LeaderWindow {
+    request(sim, Requester::Committer).await
 }
 
 /// Fetches and logs the first timestamp of a partition's leader.
 pub(super) async fn initialize_leader(sim: Sim, partition: usize, term: u64) {
-    let timestamp = request(&sim, true).await.through;
+    let timestamp = request(&sim, Requester::Leader).await.through;
     sim.with(|world| {
         let partition = &mut world.partitions[partition];
         if partition.leader.term == term {
@@ -38,12 +43,12 @@ pub(super) async fn initialize_leader(sim: Sim, partition: usize, term: u64) {
     faults::aim(&sim, partition);
 }
 
-async fn request(sim: &Sim, is_leader: bool) -> LeaderWindow {
+async fn request(sim: &Sim, requester: Requester) -> LeaderWindow {
     faults::delay(sim).await;
     let answer = Rc::new(Cell::new(None));
     let issued = sim.with(|world| {
         let is_route_stale = world.fault(Topic::Stale, 300);
-        world.oracle.ask(Waiter { answer: Rc::clone(&answer), is_leader }, is_route_stale);
+        world.oracle.ask(Waiter { answer: Rc::clone(&answer), requester }, is_route_stale);
         world.oracle.highest
     });
     let window = sim.until(|_| answer.get()).await;

@@ -5,6 +5,7 @@ use kotoba_db_cluster::{
         history::{HistoryEntry, Unreadable},
         mvcc::{Filter, ReadOp},
     },
+    placement::TimeAnchors,
     txn::{LeaderWindow, Outcome, Timestamp},
 };
 
@@ -27,8 +28,8 @@ pub(super) async fn run(operator: &Client) {
     let period = operator.one_of(&[0, 0, 3, 10, 30]);
     sim.with(|world| {
         world.enable_faults();
-        (world.retention.period, world.history.collects) = (Some(period), true);
-        world.log(Kind::Phase, None, |_| format!("history is kept for {period} timestamps"));
+        (world.retention.period, world.history.collects) = (Some(period * Timestamp::STRIDE), true);
+        world.log(Kind::Phase, None, |_| format!("history is kept for {period} strides of timestamps"));
     });
     sim.spawn(faults::run);
     let client = |number| Client::new(sim, operator.id + number);
@@ -75,7 +76,7 @@ async fn collect_repeatedly(client: Client) {
 pub(super) async fn collect(client: &Client) {
     let (sim, now) = (&client.sim, timestamps::allocate(&client.sim).await.through);
     let entry = sim.with(|world| {
-        world.retention.advance(now);
+        world.retention.advance(now, &TimeAnchors::default());
         HistoryEntry::Collect(world.retention.horizon())
     });
     for partition in client.partitions() {

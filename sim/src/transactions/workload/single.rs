@@ -82,7 +82,7 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
     // A transaction may have deleted the target without seeing the edge.
     if let Some((node, generation)) = target
         && change == Some(Change::Created)
-        && timestamp > known
+        && timestamp > known.stride_end()
         && !mutant!(M203)
         && single_read::generation(sim, &client.session, node, timestamp).await > generation
     {

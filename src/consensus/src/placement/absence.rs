@@ -138,6 +138,12 @@ impl AbsenceDetector {
         Self { delay, members: BTreeMap::new() }
     }
 
+    /// Changes the delay.
+    #[doc(hidden)]
+    pub const fn set_delay(&mut self, delay: Option<Duration>) {
+        self.delay = delay;
+    }
+
     /// Advances the timers by `elapsed`.
     pub fn tick(&mut self, elapsed: Duration, seen: &Observation<'_>) {
         self.members.retain(|peer, _| seen.state.duty_of(*peer).is_some());

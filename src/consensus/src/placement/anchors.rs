@@ -4,6 +4,7 @@
 //! pairs a timestamp with the time at which it was issued, and holds until the next one.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,30 @@ impl TimeAnchors {
         let timestamp = self.0[place].timestamp.saturating_add(unix_micros - self.0[place].unix_micros);
         Some(self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1)))
     }
+
+    /// The ranges of timestamps that a new oracle has skipped, latest first, as far as the wall clock did not advance with them.
+    fn skips(&self) -> impl Iterator<Item = Range<u64>> {
+        self.0.iter().rev().zip(self.0.iter().rev().skip(1)).map(|(next, anchor)| {
+            let elapsed = next.unix_micros.saturating_sub(anchor.unix_micros);
+            anchor.timestamp.saturating_add(elapsed).min(next.timestamp)..next.timestamp
+        })
+    }
+
+    /// The timestamp that is a period older than `now`. Skipped timestamps are no time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before(&self, now: u64, period: u64) -> u64 {
+        self.skips().filter(|skip| skip.end <= now).fold(now.saturating_sub(period), |before, skip| {
+            if skip.end > before { before.saturating_sub(skip.end - skip.start) } else { before }
+        })
+    }
+
+    /// What `now` would be if no timestamp had been skipped since an earlier one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_skips(&self, since: u64, now: u64) -> u64 {
+        now - self.skips().map(|skip| skip.end.min(now).saturating_sub(skip.start.max(since))).sum::<u64>()
+    }
 }
 
 impl FromIterator<TimeAnchor> for TimeAnchors {
@@ -88,5 +113,14 @@ mod tests {
         assert_eq!(times, [None, Some(5050), Some(9090), Some(9060)]);
         let timestamps = [4999, 5050, 7000, 9010, 9090].map(|time| anchors.timestamp_at(time));
         assert_eq!(timestamps, [None, Some(150), Some(199), Some(210), Some(340)]);
+    }
+
+    #[test]
+    fn skipped_timestamps_are_no_age() {
+        let anchor = |(timestamp, unix_micros)| TimeAnchor { timestamp, unix_micros };
+        // 120 to 200 are skipped. Downtime of 9,000 follows 300.
+        let anchors = TimeAnchors::from_iter([(100, 5000), (200, 5020), (300, 14_120)].map(anchor));
+        assert_eq!([10, 110, 115, 140].map(|period| anchors.before(310, period)), [300, 200, 115, 90]);
+        assert_eq!([0, 150, 200].map(|since| anchors.without_skips(since, 310)), [230, 260, 310]);
     }
 }

@@ -12,8 +12,8 @@ use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, RegisterChange,
-    Registers, TimeAnchor, TimeAnchors, codec, tie_breaker::Kind,
+    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, Register,
+    RegisterChange, Registers, TimeAnchor, TimeAnchors, codec, tie_breaker::Kind,
 };
 use crate::raft::PeerId;
 
@@ -141,6 +141,15 @@ impl MetaGroup {
         Self { absent, ..self }
     }
 
+    /// The same with the anchors up to its reserved timestamps, if its level has anchors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_anchors(self, anchors: &TimeAnchors) -> Self {
+        let is_kept =
+            |anchor: &TimeAnchor| self.level >= FeatureLevel::CHANGE_ROWS && anchor.timestamp <= self.numbers;
+        Self { anchors: anchors.as_slice().iter().copied().filter(is_kept).collect(), ..self }
+    }
+
     /// The members that are marked absent.
     #[must_use]
     pub const fn absent(&self) -> &BTreeSet<PeerId> {
@@ -243,6 +252,9 @@ impl MetaGroup {
             let unable = self.state.followers().find(|peer| !able.contains(peer));
             if let Some(peer) = unable.filter(|_| !mutant!(M108)) {
                 return Err(LevelRefusal::Member(peer));
+            }
+            if self.level.is_of_release_0_2() && level >= FeatureLevel::COMMIT_IDS {
+                self.registers.set(Register::Settings, Registers::SETTINGS_OF_0_2.to_vec());
             }
             self.level = level;
         }

@@ -18,6 +18,8 @@ pub mod absence;
 mod anchors;
 #[doc(hidden)]
 pub mod balance;
+#[doc(hidden)]
+pub mod capacity;
 mod codec;
 mod command;
 mod genesis;

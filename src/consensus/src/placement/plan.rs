@@ -19,7 +19,7 @@ use kotoba_base::{InsertAll as _, level::FeatureLevel};
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
-    PartitionId, ReplicaPlace, balance, genesis::META_RING_KEY, tie_breaker::Kind,
+    PartitionId, ReplicaPlace, balance, capacity::Capacities, genesis::META_RING_KEY, tie_breaker::Kind,
 };
 use crate::raft::{GroupId, PeerId};
 
@@ -91,6 +91,14 @@ impl<'a> Plan<'a> {
     /// The steps that can be taken now.
     #[must_use]
     pub fn next_commands(&self) -> Vec<MetaCommand> {
+        self.next_commands_within(&Capacities::default()).0
+    }
+
+    /// The steps that can be taken now and fit on the disks, and the members for whose room others wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
+        let (partition_bytes, mut too_full) = (capacities.partition_bytes(self.state), BTreeSet::new());
         let mut moves: BTreeMap<PeerId, usize> =
             self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).insert_all();
         let mut commands = Vec::new();
@@ -99,6 +107,17 @@ impl<'a> Plan<'a> {
             let next =
                 if group.is_settled() { next_target(group, &target) } else { called_off(group, &target) };
             let Some(next) = next else { continue };
+            let lacks_room = |peer: &&PeerId| {
+                let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
+                group.living_at(**peer).is_none() && !capacities.fits(**peer, arriving, partition_bytes)
+            };
+            if group.group != GroupId::META
+                && group.is_settled()
+                && let Some(peer) = next.voters.iter().chain(&next.learners).find(lacks_room)
+            {
+                too_full.insert(*peer);
+                continue;
+            }
             if group.group != GroupId::META && !reserve(&mut moves, group, &next) {
                 continue;
             }
@@ -108,7 +127,7 @@ impl<'a> Plan<'a> {
         let leaving = self.state.active().map(|(peer, _)| peer);
         let empty = leaving.filter(|peer| self.state.check_removal(*peer).is_ok());
         commands.extend(empty.map(|peer| MetaCommand::RemoveNode { peer }));
-        commands
+        (commands, too_full)
     }
 
     /// The nodes whose replicas of a partition will vote in the end.

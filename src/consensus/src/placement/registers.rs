@@ -17,6 +17,12 @@ pub enum Register {
     Users,
     /// How long history is kept, and what was erased. From feature level 9.
     Retention,
+    /// Cluster settings, as lines of `name=value`. From feature level 10.
+    #[doc(hidden)]
+    Settings,
+    /// Earlier states of the catalogue. From feature level 10.
+    #[doc(hidden)]
+    SchemaHistory,
 }
 
 /// All values.
@@ -43,6 +49,10 @@ pub struct RegisterChange {
 impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
+    /// The [`Register::Settings`] that keep the defaults of release f32e9b9.
+    #[doc(hidden)]
+    pub const SETTINGS_OF_0_2: &[u8] = b"bolt_defer_uniqueness=true\nrebuild_after=off\n";
+
     /// How many changes there were.
     #[must_use]
     pub const fn version(&self) -> u64 {
@@ -64,6 +74,27 @@ impl Registers {
         self.values.insert(change.register, change.value);
         self.writers.insert(0, change.writer);
         self.writers.truncate(WRITERS_MAX);
+    }
+
+    /// Sets a value, whatever was changed before.
+    #[doc(hidden)]
+    pub fn set(&mut self, register: Register, value: Vec<u8>) {
+        self.apply(RegisterChange { register, read: self.version, writer: 0, value });
+    }
+
+    /// Whether a program needs feature level 10 to read them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn need_level_10(&self) -> bool {
+        self.values.keys().any(|register| *register > Register::Retention)
+    }
+
+    /// The same without what needs feature level 10.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn below_level_10(mut self) -> Self {
+        self.values.retain(|register, _| *register <= Register::Retention);
+        self
     }
 
     /// Whether a change was made. `None`: it still can be, or that is too long ago.

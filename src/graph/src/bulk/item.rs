@@ -14,7 +14,7 @@ use crate::{
     level,
     rows::{
         self, CLOCK, COUNTERS, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin, RECORD,
-        SESSION, VersionItem, When,
+        SESSION, USER, VersionItem, When,
     },
     session::Counters,
     transaction::parse_clock,
@@ -59,10 +59,10 @@ impl Item {
         group_of: impl Fn(Cid) -> GroupId,
     ) -> Result<Self, StoreError> {
         let (entity, index) = content::split_key(key).ok_or(StoreError::Damaged("a version's key"))?;
-        let VersionItem { timestamp, origin, block } = VersionItem::parse(value)?;
+        let item = VersionItem::parse(value)?;
         let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
-        let when = When { index, number: Some(timestamp.unwrap_or(clock)) };
-        Ok(Self::version(&entity, Cid::of(block), origin.as_ref(), block, when))
+        let when = When { number: Some(item.timestamp.unwrap_or(clock)), ..item.when(index) };
+        Ok(Self::version(&entity, Cid::of(item.block), item.origin.as_ref(), item.block, when))
     }
 
     /// The feature level of a partition.
@@ -91,6 +91,11 @@ impl Item {
         Self::plain(rows::key(group, GUARD, &[]), value.into())
     }
 
+    /// A [`Role::User`] item, for another partition.
+    pub fn user(group: GroupId, key: &[u8], name: &[u8]) -> Self {
+        Self::plain(rows::key(group, USER, &[&key[KEY_PREFIX..]]), name.into())
+    }
+
     /// The number of sessions in a partition.
     pub fn session_count(group: GroupId, sessions: u64) -> Self {
         Self::plain(Counters::key(group), Counters::with_sessions(sessions).encode().into())
@@ -102,7 +107,7 @@ impl Item {
 
     fn version(entity: &[u8], version: Cid, origin: Option<&Origin>, block: &[u8], when: When) -> Self {
         let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
-        rows::put_item(&mut value, when.number, origin, block);
+        rows::put_item(&mut value, when, origin, block);
         Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
     }
 }
@@ -124,6 +129,8 @@ pub enum Role {
     Session,
     /// The constraints of this version.
     Constraints(u64),
+    /// The name of a user, which versions refer to.
+    User,
     /// A write of a transaction that was not resolved.
     Intent,
     /// It describes the old partition only.
@@ -144,6 +151,7 @@ impl Role {
             }
             Some(SESSION | OUTCOME) => Self::Session,
             Some(GUARD) => Self::Constraints(Defined::parse(value)?.guard.version),
+            Some(USER) => Self::User,
             Some(INTENT) => Self::Intent,
             Some(COUNTERS | LEVEL | HORIZON | HELD | RECORD) => Self::Local,
             _ => return Err(StoreError::Damaged("a row that cannot move to another partition")),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 use kotoba_storage::graph_store::StoreError;
-use kotoba_txn::{Outcome, Rows as _, Timestamp};
+use kotoba_txn::{Outcome, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Horizon;
@@ -30,6 +30,19 @@ pub enum HistoryEntry {
         /// Whether the current versions stay.
         keeps_current: bool,
     },
+    /// Refuses new edges whose targets were checked below this timestamp. From feature level 10.
+    Fence(Timestamp),
+    /// Removes tombstones, or edges that have lost an endpoint: see [`Purge`](super::Purge). From feature level 10.
+    Purge {
+        /// A timestamp that the oracle has issued for the request.
+        after: Timestamp,
+        /// Snapshots below this have the entities.
+        horizon: Timestamp,
+        /// An entity with a version from this timestamp on is not the one that was meant.
+        below: Timestamp,
+        /// The entities' rows. Those that do not exist are skipped.
+        places: Vec<RowKey>,
+    },
 }
 
 impl HistoryEntry {
@@ -48,9 +61,9 @@ impl HistoryEntry {
         let (client_id, request_id, acked_below, body) = command::split_session(KIND_HISTORY, payload)?;
         let (entry, mut seen) = (exactly(body)?, BTreeSet::new());
         let is_sound = match &entry {
-            Self::Collect(_) => true,
+            Self::Collect(_) | Self::Fence(_) => true,
             // An entity has one version per log index.
-            Self::Erase { places, .. } => {
+            Self::Erase { places, .. } | Self::Purge { places, .. } => {
                 places.iter().all(|place| place.is_sound(group) && seen.insert(place))
             }
         };
@@ -61,14 +74,21 @@ impl HistoryEntry {
 
 impl Applying<'_> {
     pub(crate) fn change_history(&mut self, entry: HistoryEntry) -> Result<Outcome, StoreError> {
-        let (HistoryEntry::Collect(timestamp) | HistoryEntry::Erase { after: timestamp, .. }) = entry;
-        if timestamp > self.clock {
-            self.set_clock(timestamp)?;
-        }
+        let (HistoryEntry::Collect(timestamp)
+        | HistoryEntry::Fence(timestamp)
+        | HistoryEntry::Erase { after: timestamp, .. }
+        | HistoryEntry::Purge { after: timestamp, .. }) = entry;
+        self.raise_clock(timestamp)?;
         let before = self.horizon.clone();
         let outcome = match entry {
             HistoryEntry::Collect(horizon) => self.collect(horizon)?,
             HistoryEntry::Erase { places, keeps_current, .. } => self.erase(&places, keeps_current)?,
+            HistoryEntry::Fence(_) | HistoryEntry::Purge { .. } if !self.has_commit_ids() => Outcome::Refused,
+            HistoryEntry::Fence(fence) => {
+                self.horizon.fence = self.horizon.fence.max(fence);
+                Outcome::Done
+            }
+            HistoryEntry::Purge { horizon, below, places, .. } => self.purge(&places, horizon, below)?,
         };
         if *self.horizon != before {
             self.save_horizon()?;

@@ -50,6 +50,7 @@ impl Applying<'_> {
         let block =
             VersionBlock { identity, previous, generation, deleted: true, properties: Properties::new() };
         let block = block.encode().expect("a block without properties always encodes");
+        self.prepare_single_write(false)?;
         let (when, activation) = (self.when(self.clock), self.activation);
         self.living.remove(identity);
         let next = Next { version: Cid::of(&block), generation, deleted: true, when, activation };

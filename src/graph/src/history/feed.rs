@@ -21,6 +21,8 @@ use crate::{
 /// Change rows in a stream's first page. Each further page doubles that, up to its share of [`BUFFERED_ROWS`].
 const FIRST_PAGE_ROWS: u32 = 16;
 const BUFFERED_ROWS: u32 = 16_384;
+/// A stream's pages stop growing at its share of these bytes.
+const BUFFERED_BYTES: usize = 8 << 20;
 
 /// A place in the feed. Changes up to it were delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -63,6 +65,14 @@ pub struct ChangeEvent {
     pub change: VersionChange,
 }
 
+impl ChangeEvent {
+    /// About the memory that it takes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        size_of::<Self>() + self.change.after.len() + self.change.before.as_ref().map_or(0, Vec::len)
+    }
+}
+
 /// A read that the caller serves at the feed's end timestamp, resolving the locks that it meets.
 #[derive(Clone, Debug)]
 pub struct FeedRequest {
@@ -96,6 +106,7 @@ pub struct ChangeFeed {
     starved: BTreeSet<usize>,
     /// The next event. It waits for the one after it, which tells whether its timestamp is complete.
     pending: Option<ChangeEvent>,
+    buffered_bytes: usize,
 }
 
 impl ChangeFeed {
@@ -119,7 +130,13 @@ impl ChangeFeed {
             Stream { request, id, events: VecDeque::new() }
         };
         let streams = Vec::from_iter(ids.enumerate().map(stream));
-        Self { starved: (0..streams.len()).collect(), streams, heads: BinaryHeap::new(), pending: None }
+        Self {
+            starved: (0..streams.len()).collect(),
+            streams,
+            heads: BinaryHeap::new(),
+            pending: None,
+            buffered_bytes: 0,
+        }
     }
 
     /// The reads that the next event waits for. If there are none and [`Self::pop`] has nothing, the feed is at its end.
@@ -141,13 +158,21 @@ impl ChangeFeed {
     /// If the response cannot be decoded.
     pub fn on_response(&mut self, request: FeedRequest, response: ReadResponse) -> Result<(), StoreError> {
         let limit_max = (bound!(BUFFERED_ROWS, 2) / self.streams.len() as u32).max(request.limit);
-        let (number, limit) = (request.stream, limit_max.min(2 * request.limit));
+        let (number, share) = (request.stream, BUFFERED_BYTES / self.streams.len());
+        let page_bytes = response.found.iter().map(|found| found.block.len()).sum::<usize>();
+        let limit = match page_bytes {
+            _ if page_bytes > 2 * share => request.limit.div_ceil(2),
+            _ if page_bytes > share => request.limit,
+            _ => limit_max.min(2 * request.limit),
+        };
         let stream = &mut self.streams[number];
         for mut entity in response.found {
             let change = entity.take_change()?;
             let timestamp = change.timestamp.ok_or(StoreError::Damaged("a change without a timestamp"))?;
             let position = FeedPosition { timestamp, last: Some((stream.id, change.index, entity.identity)) };
-            stream.events.push_back(ChangeEvent { position, entity, change });
+            let event = ChangeEvent { position, entity, change };
+            self.buffered_bytes += event.bytes();
+            stream.events.push_back(event);
         }
         stream.request = response.resume.map(|resume| FeedRequest { after: Some(resume), limit, ..request });
         if self.starved.remove(&number) {
@@ -173,9 +198,16 @@ impl ChangeFeed {
             if next_timestamp != Some(event.position.timestamp) {
                 event.position = FeedPosition::at(event.position.timestamp.including());
             }
+            self.buffered_bytes -= event.bytes();
             return Some(event);
         }
         None
+    }
+
+    /// The memory of the events that were read ahead.
+    #[must_use]
+    pub const fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
     }
 
     fn schedule(&mut self, number: usize) {

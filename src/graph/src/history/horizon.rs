@@ -17,6 +17,10 @@ pub struct Horizon {
     /// The key of the last collected change row, without its group and table. All rows up to it are gone.
     pub(crate) cursor: Vec<u8>,
     pub(crate) sweep: Sweep,
+    /// The target of a new edge must have been checked at this timestamp or later: see `purge`. Unless it is zero, it follows the
+    /// other fields.
+    #[serde(skip)]
+    pub(crate) fence: Timestamp,
 }
 
 /// The pass over versions that have no change rows: those from before feature level 9, or from before a restore.
@@ -39,11 +43,17 @@ impl Horizon {
     }
 
     pub(crate) fn parse(row: &[u8]) -> Result<Self, StoreError> {
-        postcard::from_bytes(row).map_err(|_| StoreError::Damaged("a partition's horizon"))
+        let (horizon, rest) =
+            postcard::take_from_bytes(row).map_err(|_| StoreError::Damaged("a partition's horizon"))?;
+        Ok(Self { fence: postcard::from_bytes(rest).unwrap_or_default(), ..horizon })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        match self.fence {
+            Timestamp::ZERO => postcard::to_allocvec(self),
+            fence => postcard::to_allocvec(&(self, fence)),
+        }
+        .expect("plain data always encodes")
     }
 
     /// Whether the change row with this key was collected.

@@ -6,7 +6,9 @@
 //! | `entry` | the log entries that collect and erase |
 //! | `collection` | garbage collection behind the horizon |
 //! | `erasure` | removes the contents of entities |
-//! | `truncation` | removes an entity's oldest versions, for both |
+//! | `purge` | removes tombstones, and the edges that depend on them |
+//! | `lineage` | follows a relationship through reverts |
+//! | `truncation` | removes an entity's oldest versions |
 //! | `shared_values` | stores a large value once for all versions of its entity |
 //! | `feed` | merges the partitions' changes in commit order |
 //! | `retention` | the cluster's policy, and its holds |
@@ -17,6 +19,8 @@ mod entry;
 mod erasure;
 mod feed;
 mod horizon;
+pub(super) mod lineage;
+mod purge;
 mod retention;
 pub(super) mod shared_values;
 mod truncation;
@@ -28,6 +32,8 @@ pub use self::{
     entry::HistoryEntry,
     feed::{ChangeEvent, ChangeFeed, FeedPosition, FeedRequest},
     horizon::{has_horizon, oldest_snapshot},
+    lineage::lineage,
+    purge::Purge,
     retention::{Hold, Retention, Unreadable},
     usage::{Usage, UsageScan},
 };

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use kotoba_consensus::placement::TimeAnchors;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
+
+/// How long a step of an erasure may take before it counts as abandoned.
+const ERASURE_MICROS_MAX: u64 = 60_000_000;
 
 /// How long history is kept, and how far it is given up. The default keeps everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +18,9 @@ pub struct Retention {
     holds: BTreeMap<String, Hold>,
     /// A timestamp that was issued after the last erasure. When it rises, every node rewrites its files.
     pub erased: Timestamp,
+    /// When the erasures began that have not raised `erased` yet. If there are any, they follow the other fields.
+    #[serde(skip)]
+    pub erasing: Vec<Timestamp>,
 }
 
 /// Keeps a snapshot, and all later ones, readable.
@@ -59,13 +66,20 @@ impl Retention {
         }
     }
 
-    /// Drops the expired holds, and raises the horizon as far as the period and the other holds allow.
-    pub fn advance(&mut self, now: Timestamp) {
-        self.holds.retain(|_, hold| hold.expires > now);
+    /// Drops the expired holds, and raises the horizon as far as the period and the other holds allow. The anchors tell which
+    /// timestamps a new oracle has skipped.
+    pub fn advance(&mut self, now: Timestamp, anchors: &TimeAnchors) {
+        self.holds.retain(|_, hold| hold.expires.0 > anchors.without_skips(hold.timestamp.0, now.0));
         if let Some(period) = self.period {
             let held = self.holds.values().map(|hold| hold.timestamp);
             self.horizon =
-                held.fold(Timestamp(now.0.saturating_sub(period)), Timestamp::min).max(self.horizon);
+                held.fold(Timestamp(anchors.before(now.0, period)), Timestamp::min).max(self.horizon);
+        }
+        // Their coordinators may be dead, and the nodes must still rewrite their files.
+        let unfinished = self.erasing.len();
+        self.erasing.retain(|began| began.0.saturating_add(ERASURE_MICROS_MAX) > now.0);
+        if self.erasing.len() < unfinished {
+            self.erased = self.erased.max(now);
         }
     }
 
@@ -90,13 +104,21 @@ impl Retention {
     /// Never: plain data always encodes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("plain data always encodes")
+        match self.erasing.is_empty() {
+            true => postcard::to_allocvec(self),
+            false => postcard::to_allocvec(&(self, &self.erasing)),
+        }
+        .expect("plain data always encodes")
     }
 
     /// Reads the register, which is empty until it is set.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        if bytes.is_empty() { Some(Self::default()) } else { postcard::from_bytes(bytes).ok() }
+        if bytes.is_empty() {
+            return Some(Self::default());
+        }
+        let (retention, rest) = postcard::take_from_bytes(bytes).ok()?;
+        Some(Self { erasing: postcard::from_bytes(rest).unwrap_or_default(), ..retention })
     }
 }
 
@@ -108,7 +130,7 @@ mod tests {
     fn the_horizon_waits_for_holds_and_never_falls() {
         let mut retention = Retention::default();
         let horizon_at = |retention: &mut Retention, now| {
-            retention.advance(Timestamp(now));
+            retention.advance(Timestamp(now), &TimeAnchors::default());
             retention.horizon().0
         };
         assert_eq!(horizon_at(&mut retention, 100), 0);
@@ -121,5 +143,17 @@ mod tests {
         assert_eq!([199, 200].map(|now| horizon_at(&mut retention, now)), [95, 190]);
         retention.period = Some(1000);
         assert_eq!(horizon_at(&mut retention, 300), 190);
+    }
+
+    #[test]
+    fn an_abandoned_erasure_is_completed_in_the_files() {
+        let retention = Retention { erasing: vec![Timestamp(8)], ..Retention::default() };
+        let mut retention = Retention::decode(&retention.encode()).unwrap();
+        for (now, erased, unfinished) in
+            [(ERASURE_MICROS_MAX, 0, 1), (ERASURE_MICROS_MAX + 8, ERASURE_MICROS_MAX + 8, 0)]
+        {
+            retention.advance(Timestamp(now), &TimeAnchors::default());
+            assert_eq!((retention.erased.0, retention.erasing.len()), (erased, unfinished));
+        }
     }
 }

@@ -12,7 +12,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use kotoba_consensus::raft::Index;
 use kotoba_storage::graph_store::StoreError;
-use kotoba_txn::Timestamp;
 
 use crate::{
     block_contents::BlockContents,
@@ -55,7 +54,7 @@ pub(crate) fn last_user(row: &[u8]) -> Option<Index> {
 /// Writes a superseded version. Its row has pieces of the block, each with its length and followed by the hash of a value.
 pub(crate) fn write(entity: &[u8], when: When, block: &[u8], shares: bool, rows: &mut impl Rows) {
     let (mut row, values) = (Vec::new(), if shares { large_values(block) } else { Vec::new() });
-    rows::put_history_row(&mut row, when.number, &[]);
+    rows::put_item(&mut row, when, None, &[]);
     let mut rest = 0;
     if !values.is_empty() {
         row[0] |= HAS_SHARED_VALUES;
@@ -72,13 +71,14 @@ pub(crate) fn write(entity: &[u8], when: When, block: &[u8], shares: bool, rows:
     rows.add(&rows::history_key(entity, when.index), &[&row, &block[rest..]]);
 }
 
-/// The timestamp and the block of a history row.
+/// The version in the history row at a log index.
 pub(crate) fn read(
     entity: &[u8],
+    index: Index,
     row: &Bytes,
     get: Getter<'_>,
-) -> Result<(Option<Timestamp>, Bytes), StoreError> {
-    assemble(row, &mut |hash| {
+) -> Result<(When, Bytes), StoreError> {
+    assemble(index, row, &mut |hash| {
         let row = get(&key(entity, hash))?.filter(|row| last_user(row).is_some());
         Ok(row.ok_or(StoreError::Damaged("a shared value"))?.slice(size_of::<u64>()..))
     })
@@ -86,16 +86,17 @@ pub(crate) fn read(
 
 /// The block of a history row, with empty strings for its shared values.
 pub(crate) fn outline(row: &[u8]) -> Result<Bytes, StoreError> {
-    Ok(assemble(&Bytes::copy_from_slice(row), &mut |_| Ok(Bytes::from_static(&PLACEHOLDER)))?.1)
+    Ok(assemble(Index::ZERO, &Bytes::copy_from_slice(row), &mut |_| Ok(Bytes::from_static(&PLACEHOLDER)))?.1)
 }
 
 fn assemble(
+    index: Index,
     row: &Bytes,
     value: &mut dyn FnMut(&Hash) -> Result<Bytes, StoreError>,
-) -> Result<(Option<Timestamp>, Bytes), StoreError> {
-    let (flags, timestamp, rest) = rows::split_version_prefix(row)?;
+) -> Result<(When, Bytes), StoreError> {
+    let (flags, when, rest) = rows::split_version_prefix(index, row)?;
     if flags & HAS_SHARED_VALUES == 0 {
-        return Ok((timestamp, row.slice_ref(rest)));
+        return Ok((when, row.slice_ref(rest)));
     }
     let damaged = || StoreError::Damaged("a version");
     let ((count, mut rest), mut block) = (rest.split_first_chunk().ok_or_else(damaged)?, Vec::new());
@@ -107,5 +108,5 @@ fn assemble(
         rest = behind;
     }
     block.extend_from_slice(rest);
-    Ok((timestamp, block.into()))
+    Ok((when, block.into()))
 }

@@ -126,19 +126,25 @@ impl Applying<'_> {
 
     /// Removes an edge of which only a deletion is left. An intent that revives it needs its row.
     pub(super) fn remove_if_deleted_edge(&mut self, edge: &Stored) -> Result<(), StoreError> {
-        let Some(target) = edge.head.target.filter(|_| edge.head.deleted) else { return Ok(()) };
-        if self.holder_of(&edge.key)?.is_some() {
-            return Ok(());
+        if edge.head.kind() == Kind::Edge && edge.head.deleted && self.holder_of(&edge.key)?.is_none() {
+            self.remove_entity(edge)?;
         }
-        let (group, (_, label, identity)) = (self.group, rows::parse_edge_key(&edge.key)?);
-        let keys = [
-            edge.key.clone(),
-            rows::edge_key(group, identity),
-            rows::in_key(group, target.node, label, identity),
-            rows::version_key(group, edge.version()),
-        ];
-        keys.into_iter().chain(edge.key_rows(group)).for_each(|key| self.overlay.unset(&key));
-        self.sums.content = self.sums.content.wrapping_sub(version_sum(edge.version(), edge.head.when()));
+        Ok(())
+    }
+
+    /// Removes an entity that has one version, no change row and no index rows.
+    pub(super) fn remove_entity(&mut self, entity: &Stored) -> Result<(), StoreError> {
+        let (group, identity, mut keys) = (self.group, entity.identity, entity.key_rows(self.group));
+        keys.push(entity.key.clone());
+        keys.extend(entity.head.version.map(|version| rows::version_key(group, version)));
+        if let Some(target) = entity.head.target {
+            let (_, label, _) = rows::parse_edge_key(&entity.key)?;
+            keys.extend([rows::edge_key(group, identity), rows::in_key(group, target.node, label, identity)]);
+        } else {
+            keys.push(rows::ended_key(group, identity));
+        }
+        keys.iter().for_each(|key| self.overlay.unset(key));
+        self.sums.content = self.sums.content.wrapping_sub(version_sum(entity.version(), entity.head.when()));
         Ok(())
     }
 }

@@ -154,7 +154,7 @@ impl Executor<'_> {
                 self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
             ReadOp::Changes(query) => self.changes(*query)?,
-            ReadOp::History(query) => self.history(*query)?,
+            ReadOp::History(query) => self.history(query)?,
             ReadOp::NumericIds(query) => self.numeric_ids(query)?,
             ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
         }

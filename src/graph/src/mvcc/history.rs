@@ -1,22 +1,25 @@
 //! Reads versions with their timestamps and predecessors: for the change feed, for an entity's history, and for erasure.
 
-use kotoba_storage::graph_store::{KeyRange, StoreError};
+use std::ops::ControlFlow;
+
+use kotoba_storage::graph_store::{KeyRange, Order, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Found, Identity, Until, executor::Executor};
 use crate::{
-    Cid, Kind,
+    Cid, Kind, NodeBlock,
     changes::{self, ChangeRow, ChangeScan},
+    commit::{CommitId, Stamp},
     cursor::Cursor,
-    history::{Horizon, shared_values},
-    level,
-    rows::{self, IN, OUT, When},
+    history::{Horizon, lineage, shared_values},
+    keys, level,
+    rows::{self, IN, OUT},
     stored::Stored,
 };
 
 /// A read of history below the reader's timestamp. From feature level 9.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryQuery {
     /// Every version from a timestamp on, in the order of the change rows. Each result has a [`VersionChange`].
     Changes {
@@ -31,6 +34,21 @@ pub enum HistoryQuery {
     Edges(Identity),
     /// The lowest `since` that the partition serves. It is the response's `resume`.
     Earliest,
+    /// The stored edges of nodes, each up to a generation. The nodes are sorted. From feature level 10, like the following.
+    EndedEdges(Vec<(Identity, u64)>),
+    /// Every stored [incarnation](crate::history::lineage) of these edges, in its current version. There is no second page.
+    Incarnations(Vec<Identity>),
+    /// The stored nodes with this key, deleted or not, in their current versions.
+    Keyed(String),
+}
+
+/// Which commit has written a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authorship {
+    /// See [`CommitId::serial`].
+    pub serial: u64,
+    /// Empty: no user.
+    pub user: String,
 }
 
 /// A version, in the place of a result's block.
@@ -48,6 +66,17 @@ pub struct VersionChange {
     pub is_truncated: bool,
     /// For an edge, the generation of the source that it belongs to.
     pub source_generation: u64,
+    /// `None`: the version is older than feature level 10. It follows the other fields, where older nodes do not look.
+    #[serde(skip)]
+    pub authorship: Option<Authorship>,
+}
+
+impl VersionChange {
+    /// The commit, if the version names it.
+    #[must_use]
+    pub fn commit(&self) -> Option<CommitId> {
+        Some(CommitId { timestamp: self.timestamp?, serial: self.authorship.as_ref()?.serial })
+    }
 }
 
 impl Found {
@@ -56,7 +85,10 @@ impl Found {
     /// # Errors
     /// If it has none.
     pub fn take_change(&mut self) -> Result<VersionChange, StoreError> {
-        postcard::from_bytes(&std::mem::take(&mut self.block)).map_err(|_| StoreError::Damaged("a change"))
+        let block = std::mem::take(&mut self.block);
+        let (change, rest) =
+            postcard::take_from_bytes(&block).map_err(|_| StoreError::Damaged("a change"))?;
+        Ok(VersionChange { authorship: postcard::from_bytes(rest).unwrap_or(None), ..change })
     }
 }
 
@@ -69,11 +101,14 @@ impl HistoryQuery {
 }
 
 impl Executor<'_> {
-    pub(super) fn history(&mut self, query: HistoryQuery) -> Result<(), StoreError> {
-        match query {
+    pub(super) fn history(&mut self, query: &HistoryQuery) -> Result<(), StoreError> {
+        match *query {
             HistoryQuery::Changes { since, of_edges } => self.versions_since(since, of_edges),
             HistoryQuery::Versions(identity) => self.versions_of(Cid::from_digest(identity)),
-            HistoryQuery::Edges(node) => self.stored_edges(&node),
+            HistoryQuery::Edges(node) => self.stored_edges(&[(node, u64::MAX)]),
+            HistoryQuery::EndedEdges(ref nodes) => self.stored_edges(nodes),
+            HistoryQuery::Incarnations(ref edges) => self.incarnations(edges),
+            HistoryQuery::Keyed(ref key) => self.keyed(key),
             HistoryQuery::Earliest => {
                 self.answer.resume = Some(self.earliest()?.0.to_le_bytes().to_vec());
                 Ok(())
@@ -134,8 +169,9 @@ impl Executor<'_> {
         loop {
             let (key, version) = match history.next()? {
                 Some((key, row)) => {
-                    let (number, block) = shared_values::read(&entity.key, &row, &mut |key| view.get(key))?;
-                    let when = When { index: rows::parse_history_key(&key)?, number };
+                    let index = rows::parse_history_key(&key)?;
+                    let (when, block) =
+                        shared_values::read(&entity.key, index, &row, &mut |key| view.get(key))?;
                     (key, entity.clone().rewound(when, block)?)
                 }
                 None => (rows::history_key(&entity.key, entity.head.index), entity.clone()),
@@ -150,10 +186,27 @@ impl Executor<'_> {
         }
     }
 
-    fn stored_edges(&mut self, node: &Identity) -> Result<(), StoreError> {
+    fn stored_edges(&mut self, nodes: &[(Identity, u64)]) -> Result<(), StoreError> {
         let (view, group, request) = (self.view, self.group, self.look);
-        for table in [OUT, IN] {
-            let range = KeyRange::prefix(&rows::key(group, table, &[node]));
+        // The first row from the last seek on. It spares the seeks for the nodes before it.
+        let mut next = Vec::new();
+        for (table, (node, last)) in
+            [OUT, IN].into_iter().flat_map(|table| nodes.iter().map(move |node| (table, node)))
+        {
+            let prefix = rows::key(group, table, &[node]);
+            if next < prefix {
+                let rest =
+                    KeyRange { start: prefix.clone(), ..KeyRange::prefix(&rows::key(group, table, &[])) };
+                next = rows::key(group, table + 1, &[]);
+                view.scan(&rest, Order::Ascending, &mut |key, _| {
+                    next = key.to_vec();
+                    ControlFlow::Break(())
+                })?;
+            }
+            if !next.starts_with(&prefix) {
+                continue;
+            }
+            let range = KeyRange::prefix(&prefix);
             let mut edges =
                 Cursor::new(view, request.after.iter().fold(range, |range, after| range.after(after)));
             while let Some((key, _)) = edges.next()? {
@@ -161,10 +214,40 @@ impl Executor<'_> {
                     return Ok(());
                 }
                 let edge = Stored::edge(group, rows::parse_edge_key(&key)?.2, |key| view.get(key))?;
-                self.push(0, &edge.ok_or(StoreError::Damaged("an edge that is missing"))?, Vec::new())?;
+                let edge = edge.ok_or(StoreError::Damaged("an edge that is missing"))?;
+                let ends = edge.head.target.ok_or(StoreError::Damaged("an edge"))?;
+                if (if table == OUT { ends.source_generation } else { ends.target_generation }).0 <= *last {
+                    self.push(0, &edge, Vec::new())?;
+                }
                 if self.ends_page_at(key) {
                     return Ok(());
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn incarnations(&mut self, edges: &[Identity]) -> Result<(), StoreError> {
+        let (view, group) = (self.view, self.group);
+        for (of, identity) in (0..).zip(edges) {
+            let Some(edge) = Stored::edge(group, Cid::from_digest(*identity), |key| view.get(key))? else {
+                continue;
+            };
+            lineage::incarnations(view, group, &edge)?
+                .iter()
+                .try_for_each(|edge| self.push(of, edge, Vec::new()))?;
+        }
+        Ok(())
+    }
+
+    fn keyed(&mut self, wanted: &str) -> Result<(), StoreError> {
+        let (view, group) = (self.view, self.group);
+        let mut rows = Cursor::new(view, KeyRange::prefix(&keys::prefix(group, wanted)));
+        while let Some((row, _)) = rows.next()? {
+            let identity = Cid::from_digest(*row.last_chunk().ok_or(StoreError::Damaged("a node's key"))?);
+            let Some(node) = Stored::node(group, identity, |key| view.get(key))? else { continue };
+            if node.head.key.as_deref().or_else(|| NodeBlock::key_of(&node.block).ok()?) == Some(wanted) {
+                self.push(0, &node, Vec::new())?;
             }
         }
         Ok(())
@@ -176,6 +259,10 @@ impl Executor<'_> {
         before: Option<Vec<u8>>,
         is_truncated: bool,
     ) -> Result<(), StoreError> {
+        let authorship = |stamp: Stamp| {
+            Ok(Authorship { serial: stamp.serial, user: stamp.user_name(self.view, self.group)? })
+        };
+        let authorship: Result<_, StoreError> = version.head.stamp.map(authorship).transpose();
         let change = VersionChange {
             timestamp: version.head.number,
             index: version.head.index.0,
@@ -183,8 +270,13 @@ impl Executor<'_> {
             after: version.block.to_vec(),
             is_truncated,
             source_generation: version.head.target.map_or(0, |ends| ends.source_generation.0),
+            authorship: authorship?,
         };
-        self.push(0, version, postcard::to_allocvec(&change).expect("plain data always encodes"))
+        self.push(
+            0,
+            version,
+            postcard::to_allocvec(&(&change, &change.authorship)).expect("plain data always encodes"),
+        )
     }
 
     pub(super) fn is_beyond_end(&self, key: &[u8]) -> bool {

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::executor::read_with;
 pub use self::{
     changes::{ChangeQuery, Entities},
-    history::{HistoryQuery, VersionChange},
+    history::{Authorship, HistoryQuery, VersionChange},
     numeric_ids::IdQuery,
 };
 pub use super::index::{ValueHash, brief};

@@ -61,8 +61,8 @@ impl<'v> MvccReader<'v> {
             return Ok(Some(stored));
         }
         let Some((index, row)) = self.last_visible(&stored)? else { return Ok(None) };
-        let (number, block) = shared_values::read(&stored.key, &row, &mut |key| self.view.get(key))?;
-        stored.rewound(When { index, number }, block).map(Some)
+        let (when, block) = shared_values::read(&stored.key, index, &row, &mut |key| self.view.get(key))?;
+        stored.rewound(when, block).map(Some)
     }
 
     /// The visible version of a node, deleted or not.
@@ -125,8 +125,7 @@ impl<'v> MvccReader<'v> {
         let key = |index| rows::history_key(&entity.key, Index(index));
         let (mut rows, mut failure, mut is_cut_short) = (0, None, false);
         let mut visit = |key: &[u8], row: &[u8]| {
-            let when =
-                When { index: rows::parse_history_key(key)?, number: rows::split_version_prefix(row)?.1 };
+            let (_, when, _) = rows::split_version_prefix(rows::parse_history_key(key)?, row)?;
             let is_visible = self.sees(when);
             if is_visible {
                 (search.low, search.found) =

@@ -18,7 +18,7 @@ use crate::{
     layout::State,
     mvcc::reader::MvccReader,
     outcome::encode_outcome,
-    rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, RETIRED, When},
+    rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, RETIRED},
     single::Report,
     snapshot::{Export, SnapshotHeader, Unwritten},
     stored::Builder,
@@ -86,13 +86,14 @@ impl<V: ReadView + Clone> Downgrade<V> {
                 self.builder.sums.add(row_sum(key, value));
                 continue;
             };
-            let rows::VersionItem { timestamp: number, block, .. } = rows::VersionItem::parse(value)?;
+            let item = rows::VersionItem::parse(value)?;
+            let block = item.block;
             if Marks::may_be_in(block)
                 && Block::decode_with_marks(block).is_ok_and(|(_, marks)| !marks.is_empty())
             {
                 return Err(DowngradeError::NewerBlocks);
             }
-            if !moment.sees(When { index, number }) {
+            if !moment.sees(item.when(index)) {
                 return Err(DowngradeError::Concurrent);
             }
             self.builder.take_row(entity, index, value, &mut Unwritten)?;

@@ -75,7 +75,7 @@ fn markers_survive_the_log() {
     let marker = Command::Verify(VerifyId(77));
     assert_eq!(Command::decode(&marker.encode()), Ok(marker));
     assert_eq!(Command::decode(&[2, 0]), Err(CommandError::Version(2)));
-    assert_eq!(Command::decode(&[1, 9]), Err(CommandError::Kind(9)));
+    assert_eq!(Command::decode(&[1, 10]), Err(CommandError::Kind(10)));
 }
 
 #[test]

@@ -36,7 +36,10 @@ fn a_backup_at_level_7_has_the_bytes_of_level_6() {
     let expected = bytes(snapshot::export(old.store.view(), GROUP).unwrap());
     assert!(bytes(snapshot::export(new.store.view(), GROUP).unwrap()) != expected);
     for bench in [old, new] {
-        assert!(bytes(snapshot::export_compatible(bench.store.view(), GROUP).unwrap()) == expected);
+        assert!(
+            bytes(snapshot::export_compatible(bench.store.view(), GROUP, FeatureLevel::CHANGE_ROWS).unwrap())
+                == expected
+        );
     }
 }
 

@@ -94,13 +94,14 @@ fn a_past_version_is_found_without_reading_the_later_ones() {
     let mut bench = Bench::at_level(FeatureLevel::CURRENT);
     let node = bench.ok(create_node("counter")).cid;
     let versions = Vec::from_iter((1..=4000).map(|at| {
-        enter(&mut bench, &Entry::Advance(Timestamp(at)));
+        enter(&mut bench, &Entry::Advance(Timestamp(at * Timestamp::STRIDE)));
         bench.ok(update_node(node, "x", at.cast_signed())).version
     }));
     let store = Counting(bench.store, Arc::default());
     for (version, at) in versions.iter().zip(1..).step_by(37) {
         let question = ReadOp::Nodes(vec![*node.digest()]);
-        let found = look(&store, GROUP, &ReadRequest { timestamp: Timestamp(at + 1), question, ..seek(&[]) });
+        let timestamp = Timestamp((at + 1) * Timestamp::STRIDE);
+        let found = look(&store, GROUP, &ReadRequest { timestamp, question, ..seek(&[]) });
         assert_eq!(found.unwrap().found[0].version, *version.digest());
         assert!(store.take_count() < 40, "at {at}");
     }

@@ -181,7 +181,7 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     for (number, (x, node)) in
         (1..).zip([0, 1, 2, 1, NODES].into_iter().flat_map(|x| (0..7).map(move |node| (x, node))))
     {
-        history.step(number, 3, history.write(false, node, 0, x));
+        history.step(number * Timestamp::STRIDE, 3, history.write(false, node, 0, x));
         let number = history.machine.clock().0 + 1;
         expected.push((number, history.plain(&questions[0], number).found));
     }

@@ -28,9 +28,7 @@ use std::{
 use data_encoding::BASE64;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{
-        GenesisMember, MetaGroup, NodeId, PartitionId, Register, RegisterChange, Registers, TimeAnchors,
-    },
+    placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, Registers, TimeAnchors},
     raft::Position,
 };
 use kotoba_graph::{
@@ -42,7 +40,7 @@ use kotoba_graph::{
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::{catalogue::Catalogue, config::Tuning},
+    types::{catalogue::Catalogue, config::Tuning, schema_history::SchemaHistory, settings::ClusterSettings},
 };
 use kotoba_runtime::fs::{self, File};
 use kotoba_storage::{
@@ -69,7 +67,11 @@ const ANCHORS: &str = "anchors.json";
 const FORMAT_LEVELS: u32 = 2;
 /// Of one with a number or registers.
 const FORMAT_NUMBERED: u32 = 3;
+/// Of one that names commits or has settings.
+const FORMAT_COMMITS: u32 = 4;
 const FORMAT: u32 = 1;
+/// The cluster id of a backup that `import --to-backup` has written.
+pub const IMPORTED: &str = "offline import";
 /// Where a directory's files are until all of them are there.
 const UNFINISHED: &str = "unfinished";
 /// Where a repartitioned backup is within that, until it is restored.
@@ -118,26 +120,34 @@ impl SavedPartition {
 
 impl Manifest {
     pub fn new(cluster_id: String, replication_factor: u32, partitions: Vec<SavedPartition>) -> Self {
-        let is_first = |saved: &SavedPartition| saved.level == FeatureLevel::FIRST;
-        let format = if partitions.iter().all(is_first) { FORMAT } else { FORMAT_LEVELS };
+        let format = match partitions.iter().map(|saved| saved.level).max().unwrap_or_default() {
+            FeatureLevel::FIRST => FORMAT,
+            level if level < FeatureLevel::COMMIT_IDS => FORMAT_LEVELS,
+            _ => FORMAT_COMMITS,
+        };
         Self { format, cluster_id, replication_factor, number: None, registers: None, partitions }
     }
 
     /// The same with what the meta group has.
     pub fn with(self, number: Option<u64>, registers: &Registers) -> Self {
+        let format = match number {
+            _ if registers.need_level_10() => FORMAT_COMMITS,
+            None if registers.version() == 0 => FORMAT,
+            _ => FORMAT_NUMBERED,
+        };
         let registers = (registers.version() > 0).then(|| {
             let bytes = registers.encode();
             BASE64.encode(&[&bytes[..], &crc32fast::hash(&bytes).to_le_bytes()].concat())
         });
-        let format = if number.is_some() || registers.is_some() { FORMAT_NUMBERED } else { self.format };
-        Self { format, number, registers, ..self }
+        Self { format: format.max(self.format), number, registers, ..self }
     }
 
-    /// The same backup, restored to an earlier snapshot. Its constraints may be younger than that, and are checked again.
+    /// The same backup, restored to an earlier snapshot. Its constraints are checked again. The flag tells whether the schema
+    /// is known to be that of the time.
     ///
     /// # Errors
     /// If the backup has no such snapshot.
-    pub fn rewound(self, to: Timestamp) -> Result<Self, ClusterError> {
+    pub fn rewound(self, to: Timestamp) -> Result<(Self, bool), ClusterError> {
         let refusal = |what| ClusterError::new(ErrorCode::Usage, what);
         let Some(own) = self.number else {
             return Err(refusal(
@@ -151,10 +161,20 @@ impl Manifest {
         }
         let mut registers =
             self.registers().ok_or_else(|| unusable(Path::new(MANIFEST), &"its registers are damaged"))?;
-        if Catalogue::decode(registers.get(Register::Catalogue))?.constraints().next().is_some() {
+        let (saved, mut history) = (
+            Catalogue::decode(registers.get(Register::Catalogue))?,
+            SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
+        );
+        let mut catalogue = saved.clone();
+        let is_known = history.rewind(&mut catalogue, to)?;
+        if catalogue != saved {
+            registers.set(Register::Catalogue, catalogue.encode());
+            registers.set(Register::SchemaHistory, history.encode());
+        }
+        if saved.constraints().chain(catalogue.constraints()).next().is_some() {
             renew_constraints(&mut registers, 0)?;
         }
-        Ok(self.with(Some(to.0), &registers))
+        Ok((self.with(Some(to.0), &registers), is_known))
     }
 
     /// The snapshot that a restore gives.
@@ -189,10 +209,10 @@ impl Manifest {
         let path = dir.join(MANIFEST);
         let bytes = fs::read(&path).map_err(|error| unusable(&path, &error))?;
         let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| unusable(&path, &error))?;
-        if (FORMAT..=FORMAT_NUMBERED).contains(&manifest.format) {
+        if (FORMAT..=FORMAT_COMMITS).contains(&manifest.format) {
             return Ok(manifest);
         }
-        let what = format!("it has format {}, this program reads up to {FORMAT_NUMBERED}", manifest.format);
+        let what = format!("it has format {}, this program reads up to {FORMAT_COMMITS}", manifest.format);
         Err(unusable(&path, &what))
     }
 }
@@ -221,9 +241,9 @@ pub fn inspect(dir: &Path, partition: PartitionId) -> Result<SavedPartition, Clu
 ///
 /// # Errors
 /// If collection had passed it when the file was written.
-pub fn check_retained(dir: &Path, partition: PartitionId, timestamp: Timestamp) -> Result<(), ClusterError> {
+pub fn check_retained(dir: &Path, partition: PartitionId, timestamp: Timestamp) -> Result<Cut, ClusterError> {
     let path = dir.join(file_name(partition));
-    survey(&path, partition, Some(timestamp)).map(drop).map_err(|error| failed(&path, error))
+    survey(&path, partition, Some(timestamp)).map(|(.., cut)| cut).map_err(|error| failed(&path, error))
 }
 
 /// Writes the cluster's time anchors beside the manifest, where released programs do not look.
@@ -291,8 +311,7 @@ fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), Cluste
     let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
     catalogue.version = catalogue.version.max(above) + 1;
     catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
-    let (read, value) = (registers.version(), catalogue.encode());
-    registers.apply(RegisterChange { register: Register::Catalogue, read, writer: 0, value });
+    registers.set(Register::Catalogue, catalogue.encode());
     Ok(())
 }
 
@@ -305,6 +324,29 @@ pub struct FirstNode<'a> {
     /// Without it, that of the backup.
     pub replication_factor: Option<u32>,
     pub tuning: &'a Tuning,
+    pub max_feature_level: FeatureLevel,
+}
+
+/// What a new cluster takes over from the saved one, beside its partitions and registers.
+struct Inheritance {
+    anchors: TimeAnchors,
+    /// The lowest feature level of the new cluster.
+    level: FeatureLevel,
+    /// The saved cluster's id, and the backup's timestamp.
+    ancestor: String,
+    timestamp: u64,
+}
+
+/// Tells a user what a restore to a past timestamp has in place of erased versions.
+pub fn erasure_notice<'c>(cuts: impl Iterator<Item = &'c Cut>) -> Option<String> {
+    let (nodes, edges) =
+        cuts.fold((0, 0), |(nodes, edges), cut| (nodes + cut.erased_nodes, edges + cut.erased_edges));
+    (nodes + edges > 0).then(|| {
+        format!(
+            "history was erased after that time: {nodes} nodes are restored in their earliest remaining versions, and {edges} \
+             relationships are left out"
+        )
+    })
 }
 
 /// A complete backup whose checksums are right.
@@ -349,13 +391,18 @@ impl<'a> Backup<'a> {
         if !registers.get(Register::Retention).is_empty() {
             level = FeatureLevel::CHANGE_ROWS;
         }
+        if registers.need_level_10() {
+            level = FeatureLevel::COMMIT_IDS;
+        }
         let (mut cuts, mut positions) = (Vec::new(), Vec::new());
         for (partition, saved) in (0..).map(PartitionId).zip(&manifest.partitions) {
             let path = dir.join(file_name(partition));
             let (found, position, cut) = survey(&path, partition, manifest.number.map(Timestamp))
                 .map_err(|error| failed(&path, error))?;
             // Programs of lower levels cannot read a partition whose history is truncated.
-            level = level.max(if cut.horizon.is_some() { FeatureLevel::CHANGE_ROWS } else { found.level });
+            level = level
+                .max(found.level)
+                .max(cut.horizon.as_ref().map_or(FeatureLevel::FIRST, |_| FeatureLevel::CHANGE_ROWS));
             if found != (SavedPartition { level: found.level, ..saved.clone() }) {
                 return Err(unusable(&dir.join(&saved.file), &"it is not the file that was saved"));
             }
@@ -381,15 +428,24 @@ impl<'a> Backup<'a> {
         node: FirstNode<'_>,
         repartitioning: Option<Repartitioning>,
     ) -> Result<Option<HistoryDigest>, ClusterError> {
+        let anchors = read_anchors(self.dir)?;
+        // Any other backup is of release 0.2 or earlier. Its cluster begins at its level, and so keeps its defaults.
+        let is_recent = self.level >= FeatureLevel::CHANGE_ROWS
+            || !anchors.is_empty()
+            || self.manifest.cluster_id == IMPORTED;
+        let level = if is_recent { node.max_feature_level } else { FeatureLevel::FIRST };
+        let (ancestor, timestamp) = (self.manifest.cluster_id.clone(), self.manifest.number.unwrap_or(0));
+        let inheritance = &Inheritance { anchors, level, ancestor, timestamp };
         let unfinished = Unfinished::begin(node.data_dir)?;
         let node = FirstNode { data_dir: unfinished.path(), ..node };
         let history = match repartitioning {
-            None => self.found(node).map(|_| None)?,
+            None => self.found(node, inheritance).map(|_| None)?,
             Some(wanted) => {
                 let dir = node.data_dir.join(REWRITTEN);
                 std::fs::create_dir(&dir).map_err(|error| unwritable(&dir, &error))?;
                 let rewritten = Rewritten::write(self, wanted, &dir)?;
-                let store = Backup::check(&dir, &rewritten.manifest, self.progress)?.found(node)?;
+                let store =
+                    Backup::check(&dir, &rewritten.manifest, self.progress)?.found(node, inheritance)?;
                 std::fs::remove_dir_all(&dir).map_err(|error| unwritable(&dir, &error))?;
                 rewritten.verify(&store, self.progress)?;
                 Some(rewritten.history)
@@ -401,9 +457,24 @@ impl<'a> Backup<'a> {
         Ok(history)
     }
 
+    /// See [`erasure_notice`].
+    pub fn erasure_notice(&self) -> Option<String> {
+        erasure_notice(self.cuts.iter())
+    }
+
     /// Writes the identity, store and log of a cluster's only member.
-    fn found(&self, node: FirstNode<'_>) -> Result<CachingStore<TablesStore>, ClusterError> {
-        let FirstNode { id, address, data_dir, replication_factor, tuning } = node;
+    fn found(
+        &self,
+        node: FirstNode<'_>,
+        inheritance: &Inheritance,
+    ) -> Result<CachingStore<TablesStore>, ClusterError> {
+        let FirstNode { id, address, data_dir, replication_factor, tuning, .. } = node;
+        let (level, mut registers) = (self.level.max(inheritance.level), self.registers.clone());
+        if level >= FeatureLevel::COMMIT_IDS {
+            let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
+            settings.add_ancestor(&inheritance.ancestor);
+            registers.set(Register::Settings, settings.encode());
+        }
         let mut identity = Identity::open(data_dir, id)?;
         let incarnation = identity.incarnation();
         let member = GenesisMember { node_id: id.clone(), address: address.to_owned(), incarnation };
@@ -412,7 +483,7 @@ impl<'a> Backup<'a> {
             partition_count: self.partition_count(),
             replication_factor: replication_factor.unwrap_or(self.manifest.replication_factor),
         })?;
-        Identity::mark(data_dir, self.level)?;
+        Identity::mark(data_dir, level)?;
         self.ingest(data_dir, &tuning.store)?;
         // As a node has it: for another type of store the whole graph would be compiled again.
         let store = CachingStore::new(graph_dir::open(data_dir, &tuning.store)?);
@@ -421,10 +492,11 @@ impl<'a> Backup<'a> {
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
         // Readers would miss what has a larger number than they get.
         let retention = Retention::decode(self.registers.get(Register::Retention)).unwrap_or_default();
-        let issued = retention.horizon().max(retention.erased).0;
+        let issued = retention.horizon().max(retention.erased).0.max(inheritance.timestamp);
         let numbers = self.cuts.iter().map(|cut| cut.clock.0).fold(issued, u64::max);
-        let first = MetaGroup::new(membership.first_state()?.into_state(), self.level)
-            .with(numbers, self.registers.clone());
+        let first = MetaGroup::new(membership.first_state()?.into_state(), level)
+            .with(numbers, registers)
+            .with_anchors(&inheritance.anchors);
         first_state::begin(&store, &mut writer, membership, &first, |store, partition| {
             if !self.is_ingestible(partition) {
                 self.import(store, partition)?;
@@ -536,7 +608,7 @@ impl Drop for Unfinished {
 fn check_empty(target: &Path) -> Result<(), ClusterError> {
     for entry in std::fs::read_dir(target).map_err(|error| unwritable(target, &error))? {
         let name = entry.map_err(|error| unwritable(target, &error))?.file_name();
-        if name != UNFINISHED && name != LOCK_FILE {
+        if name != UNFINISHED && name != LOCK_FILE && name != "lost+found" {
             let what = format!("{} is not empty, and nothing in it may be replaced", target.display());
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }

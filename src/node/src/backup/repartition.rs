@@ -7,6 +7,7 @@
 //!   shares keys with new partition q only if p ≡ q modulo the counts' greatest common divisor. Sessions are merged within each such
 //!   *residue class*, and copied to its new partitions.
 
+use std::collections::BTreeMap;
 use std::{fs::File, io::BufReader, path::Path};
 
 use kotoba_base::{level::FeatureLevel, limits::CLIENTS_MAX};
@@ -68,6 +69,7 @@ impl Rewritten {
             writer: BackupWriter::new(dir, shape),
             history: HistoryDigest::default(),
             constraints: None,
+            users: BTreeMap::new(),
             converter: None,
         };
         let classes = greatest_common_divisor(backup.partition_count(), wanted.partitions);
@@ -122,6 +124,8 @@ struct Rewrite<'r> {
     history: HistoryDigest,
     /// The latest that any partition knows: their version and row.
     constraints: Option<(u64, Vec<u8>)>,
+    /// The names of the users who have written, by their keys in group 0.
+    users: BTreeMap<Vec<u8>, Vec<u8>>,
     /// A store for partitions that only an import can read.
     converter: Option<CachingStore<TablesStore>>,
 }
@@ -135,6 +139,7 @@ impl Rewrite<'_> {
         let gap = self.shape.position.index.0 - self.backup.positions[partition.0 as usize].index.0;
         let (mut log, mut constraints, mut has_intents) =
             (Sorter::new(self.dir, SORT_LIMITS), self.constraints.take(), false);
+        let mut users = std::mem::take(&mut self.users);
         self.each_item(partition, &mut |key, value| {
             let pushed = match (Role::of(key, value)?, &mut sessions) {
                 (Role::Version(index), _) => {
@@ -151,6 +156,7 @@ impl Rewrite<'_> {
                     constraints = constraints.take().max(Some((version, value.to_vec())));
                     Ok(())
                 }
+                (Role::User, _) => Ok(_ = users.insert([&[0; 4], &key[4..]].concat(), value.to_vec())),
                 (Role::Intent, _) => {
                     has_intents = true;
                     Ok(())
@@ -159,7 +165,7 @@ impl Rewrite<'_> {
             };
             pushed.map_err(unsortable)
         })?;
-        self.constraints = constraints;
+        (self.constraints, self.users) = (constraints, users);
         if has_intents {
             let what = format!(
                 "partition {} of the backup has unresolved transactions: restore it without --partitions, start the node, and repartition a backup of that",
@@ -234,12 +240,13 @@ impl Rewrite<'_> {
     }
 
     fn finish(self) -> Result<Rewritten, ClusterError> {
-        let Self { backup, shape, mut writer, history, constraints, .. } = self;
+        let Self { backup, shape, mut writer, history, constraints, users, .. } = self;
         let latest =
             backup.cuts.iter().map(|cut| cut.clock.0).chain(backup.manifest.number).fold(0, u64::max);
         for group in shape.groups() {
             writer.add(&Item::clock(group, shape.position.index, Timestamp(latest.saturating_add(1))))?;
             Item::horizon(group, backup.cuts.iter()).iter().try_for_each(|horizon| writer.add(horizon))?;
+            users.iter().try_for_each(|(key, name)| writer.add(&Item::user(group, key, name)))?;
             if let Some((_, row)) = &constraints {
                 writer.add(&Item::constraints(group, row))?;
             }

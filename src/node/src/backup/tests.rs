@@ -147,6 +147,7 @@ fn try_restore(
     let (dir, manifest) = (tempfile::tempdir().unwrap(), Manifest::read(backup)?);
     let (data_dir, tuning, steps) = (&dir.path().join("data"), &Tuning::default(), std::cell::Cell::new(0));
     let node = FirstNode {
+        max_feature_level: FeatureLevel::CURRENT,
         id: &NodeId("a".into()),
         address: "127.0.0.1:1",
         data_dir,

@@ -4,10 +4,16 @@
 //! for good. So the last bytes of a disk are not used: with less than a reserve free, the log begins no
 //! segment, and the applier does nothing until there is room again. Meanwhile the node leads nothing: the driver
 //! looks at the disk too, and hands leaderships over while the applier still answers the writes that were under way.
+//!
+//! Where a group has no majority without full disks, those nodes go on from their reserves instead. That keeps reads, backups,
+//! retention and changes of members working, while new data is refused.
 
 use std::{
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -19,11 +25,16 @@ const JOBS_PER_LOOK: u32 = 16;
 /// How long jobs still pass once the reserve is touched. The store keeps what they change in memory if it must.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// A node that goes on from its reserve leaves this part of it.
+const RESERVE_PER_FLOOR: u64 = 4;
+
 /// Monitors the free space on a directory's disk.
 #[derive(Debug)]
 pub(crate) struct DiskSpaceMonitor {
     directory: PathBuf,
     reserve_bytes: u64,
+    /// The bytes that the log and the applier leave free: the reserve, or a part of it.
+    floor: Arc<AtomicU64>,
     poll_interval: Duration,
     /// Nobody waits for room any more.
     given_up: AtomicBool,
@@ -31,7 +42,13 @@ pub(crate) struct DiskSpaceMonitor {
 
 impl DiskSpaceMonitor {
     pub(crate) fn new(directory: PathBuf, reserve_bytes: u64, poll_interval: Duration) -> Self {
-        Self { directory, reserve_bytes, poll_interval, given_up: AtomicBool::new(false) }
+        Self {
+            directory,
+            reserve_bytes,
+            floor: Arc::new(reserve_bytes.into()),
+            poll_interval,
+            given_up: AtomicBool::new(false),
+        }
     }
 
     /// Bytes to keep free.
@@ -39,21 +56,32 @@ impl DiskSpaceMonitor {
         self.reserve_bytes
     }
 
+    pub(crate) fn floor(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.floor)
+    }
+
+    pub(crate) fn use_reserve(&self, is_used: bool) {
+        self.floor.store(self.reserve_bytes / if is_used { RESERVE_PER_FLOOR } else { 1 }, Relaxed);
+    }
+
+    /// Free space that cannot be measured counts as enough: a write will report the error.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        fs::free_bytes(&self.directory).unwrap_or(u64::MAX)
+    }
+
     /// Lets everything pass: the node stops, whatever the disk says.
     pub(crate) fn give_up(&self) {
         self.given_up.store(true, Relaxed);
     }
 
-    /// Free space that cannot be measured counts as enough: a write will report the error.
     pub(crate) fn is_there(&self) -> bool {
-        self.given_up.load(Relaxed)
-            || fs::free_bytes(&self.directory).map_or(true, |free| free >= self.reserve_bytes)
+        self.given_up.load(Relaxed) || self.free_bytes() >= self.floor.load(Relaxed)
     }
 }
 
 /// Blocks a thread's jobs while the disk is at its reserve.
 pub(crate) struct DiskSpaceGuard<F, B> {
-    room: std::sync::Arc<DiskSpaceMonitor>,
+    room: Arc<DiskSpaceMonitor>,
     /// Whether what was done before still waits for room, whatever the disk says: a user may have used up a quota.
     is_blocked: B,
     /// Called with `true` when the disk is full, and with `false` when it has space again.
@@ -64,7 +92,7 @@ pub(crate) struct DiskSpaceGuard<F, B> {
 }
 
 impl<F: Fn(bool), B: Fn() -> bool> DiskSpaceGuard<F, B> {
-    pub(crate) fn new(room: std::sync::Arc<DiskSpaceMonitor>, is_blocked: B, full: F) -> Self {
+    pub(crate) fn new(room: Arc<DiskSpaceMonitor>, is_blocked: B, full: F) -> Self {
         Self { room, is_blocked, full, jobs: 0, short_since: None }
     }
 
@@ -94,7 +122,7 @@ impl<F: Fn(bool), B: Fn() -> bool> DiskSpaceGuard<F, B> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, mpsc};
+    use std::sync::mpsc;
 
     use super::*;
 

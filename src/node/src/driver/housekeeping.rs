@@ -44,8 +44,7 @@ pub(super) struct Schedule {
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn keep_house(&mut self) {
-        self.full.reserve = !self.room.is_there();
-        self.on_room_changed();
+        self.look_at_disk();
         self.inspect_replicas();
         self.change_members();
         self.evacuate_if_unfit();
@@ -125,7 +124,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Whether there is no room left to spare, not even for followers that would need another snapshot.
     fn log_must_shrink(&self) -> bool {
-        self.full.told || self.segments() >= self.settings.segments_max * BUDGETS_MAX
+        self.shared.disk_full.load(Relaxed) || self.segments() >= self.settings.segments_max * BUDGETS_MAX
     }
 
     fn segments(&self) -> u64 {

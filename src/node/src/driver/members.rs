@@ -4,7 +4,11 @@
 //! leads the meta group proposes what it is told, and what should move next. Nobody waits for an answer:
 //! what was lost on the way is done again, because the state still asks for it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use kotoba_consensus::{
     placement::{MetaCommand, MetaState, next_step_by_map},
@@ -19,6 +23,8 @@ use crate::handle::Responder;
 
 /// How often groups in change are looked at.
 const LOOK: Duration = Duration::from_millis(50);
+/// The same while all moves wait for room.
+const ROOM_LOOK: Duration = Duration::from_secs(1);
 /// The pause after the first report of a group's members; each further one doubles it.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -77,6 +83,8 @@ pub(super) struct Moves {
     reports: Reports,
     /// Why the last change of a group's members was refused, where its leader has to wait for others.
     waiting: BTreeMap<GroupId, ReconfigurationRefusal>,
+    /// The members for whose room replicas wait, as far as that was logged.
+    too_full: BTreeSet<PeerId>,
     /// When the removal of each leaving node was first planned.
     removals: BTreeMap<PeerId, Instant>,
 }
@@ -217,9 +225,21 @@ impl<V: Send + 'static> Driver<V> {
             return;
         }
         let meta = Arc::clone(&self.meta);
-        let commands = self.shared.plan(&meta, &self.shared.absent()).next_commands();
+        let plan = self.shared.plan(&meta, &self.shared.absent());
+        let (commands, too_full) = plan.next_commands_within(&self.shared.disks.capacities());
+        if commands.is_empty() && !too_full.is_empty() {
+            for peer in too_full.difference(&self.moves.too_full) {
+                let node = &meta.members[peer].node;
+                kotoba_runtime::warn!(
+                    "replicas wait for room on the disk of node {node}; next: enlarge it, or add a node"
+                );
+            }
+            (self.moves.too_full, self.moves.next_look) = (too_full, Some(Instant::now() + ROOM_LOOK));
+            return;
+        }
         // What is proposed changes the state, or the next look proposes it again.
         self.moves.unplanned = !commands.is_empty();
+        self.moves.too_full.retain(|peer| too_full.contains(peer));
         self.moves.removals.retain(|&peer, _| commands.contains(&MetaCommand::RemoveNode { peer }));
         for command in commands {
             if matches!(command, MetaCommand::RemoveNode { peer } if self.awaits_drain(peer)) {

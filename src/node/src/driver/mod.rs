@@ -9,6 +9,7 @@
 mod apply;
 mod clock;
 mod commits;
+mod disk;
 mod evacuation;
 mod fences;
 mod groups;
@@ -34,7 +35,7 @@ pub mod watcher;
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::Duration,
 };
 
@@ -50,7 +51,7 @@ use kotoba_consensus::{
     placement::{MetaState, balance::preferred_leaders},
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
 };
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::error::ErrorCode;
 use kotoba_storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle};
 use kotoba_txn::{Timestamp, WriteScope};
 use payloads::Payloads;
@@ -135,6 +136,7 @@ pub(crate) struct DriverSettings {
     pub(crate) keep_bytes: u64,
     /// Segments the log may have before the state is made durable out of turn.
     pub(crate) segments_max: u64,
+    pub(crate) segment_bytes: u64,
     pub(crate) replica: super::driver::ReplicaSettings,
     pub(crate) snapshots_dir: std::path::PathBuf,
     /// `ReplicationConfig::failure_rate`: the simulator's.
@@ -158,7 +160,7 @@ pub(crate) struct Driver<V> {
     event_sender: mpsc::UnboundedSender<Event>,
     settings: DriverSettings,
     room: Arc<DiskSpaceMonitor>,
-    full: Full,
+    full: disk::Full,
     groups: GroupMap<GroupState>,
     /// Groups whose last replica here is still being forgotten.
     ending: BTreeSet<GroupId>,
@@ -188,16 +190,6 @@ pub(crate) struct Driver<V> {
     housekeeping: housekeeping::Schedule,
     moves: members::Moves,
     stopping: Option<tokio::sync::oneshot::Sender<()>>,
-}
-
-/// Who has no room on the disk, and what the groups were told of it.
-#[derive(Debug, Default)]
-struct Full {
-    log: bool,
-    store: bool,
-    /// Less than the reserve is free, whether or not anybody has wanted to write.
-    reserve: bool,
-    told: bool,
 }
 
 /// One plan of a submission.
@@ -243,7 +235,7 @@ impl<V: Send + 'static> Driver<V> {
             event_sender: parts.event_sender,
             settings: parts.settings,
             room: parts.room,
-            full: Full::default(),
+            full: disk::Full::default(),
             groups,
             ending: BTreeSet::new(),
             forgotten: BTreeMap::new(),
@@ -398,27 +390,6 @@ impl<V: Send + 'static> Driver<V> {
                 self.step_group(group, Input::GatherFailed { to, index });
             }
         }
-    }
-
-    /// The log or the state machines ran out of room, or have room again.
-    pub(crate) fn on_room_changed(&mut self) {
-        let full = self.full.log || self.full.store || self.full.reserve;
-        if full == self.full.told {
-            return;
-        }
-        self.full.told = full;
-        self.shared.disk_full.store(full, Relaxed);
-        if full {
-            let reserve = self.room.reserve_bytes() >> 20;
-            let what = format!(
-                "the data directory has no room: less than {reserve} MiB are free on its disk, a quota is used up, or \
-                 too many files are open"
-            );
-            kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::DiskFull, what).report());
-        } else {
-            kotoba_runtime::info!("there is room on the disk again");
-        }
-        self.step(NodeInput::DiskFull(full));
     }
 
     /// Nothing that needs the thread can be done any more: every group stops, and says so.

@@ -5,6 +5,7 @@
 //! from [`Shared`] without asking.
 
 pub mod calls;
+pub mod disks;
 mod errors;
 pub mod fence;
 pub(crate) mod flushes;
@@ -244,6 +245,7 @@ pub struct Shared {
     pub(crate) append_counts: Mutex<AppendCounts>,
     /// There is no room on the disk.
     pub disk_full: AtomicBool,
+    pub disks: disks::Disks,
     /// How long the log takes to flush.
     pub(crate) flushes: FlushTimer,
     /// Which members are sick.

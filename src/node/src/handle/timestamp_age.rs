@@ -24,13 +24,19 @@ pub(crate) enum Refresh {
 pub struct TimestampAge {
     began: Instant,
     /// In milliseconds since then.
+    allocated_at: AtomicU64,
     refresh_at: AtomicU64,
     stale_at: AtomicU64,
 }
 
 impl Default for TimestampAge {
     fn default() -> Self {
-        Self { began: Instant::now(), refresh_at: AtomicU64::new(0), stale_at: AtomicU64::new(0) }
+        Self {
+            began: Instant::now(),
+            allocated_at: AtomicU64::new(0),
+            refresh_at: AtomicU64::new(0),
+            stale_at: AtomicU64::new(0),
+        }
     }
 }
 
@@ -51,7 +57,12 @@ impl TimestampAge {
         }
     }
 
+    pub fn age(&self) -> Duration {
+        self.began.elapsed().saturating_sub(Duration::from_millis(self.allocated_at.load(Relaxed)))
+    }
+
     pub fn on_allocated(&self) {
+        self.allocated_at.store(self.millis_in(Duration::ZERO), Relaxed);
         self.postpone(AGE_MAX);
     }
 

@@ -58,6 +58,7 @@ pub(crate) use hello::{
 };
 pub use hello::{GoneReason, LocalHello, PROTOCOL_VERSION};
 pub use inbound::PeerServer;
+use kotoba_consensus::placement::capacity::Capacity;
 use kotoba_consensus::{
     placement::{
         ADDRESS_BYTES_MAX, ClusterId, MetaState, NodeId,
@@ -111,6 +112,7 @@ pub struct Peers(Arc<Inner>);
 
 struct Inner {
     config: PeersConfig,
+    capacity: Mutex<Option<Capacity>>,
     members: RwLock<Members>,
     handler: OnceLock<Arc<dyn ForwardHandler>>,
     call_handler: OnceLock<Arc<dyn CallHandler>>,
@@ -229,6 +231,7 @@ impl Peers {
         Self(Arc::new(Inner {
             pacer: Pacer::new(config.network.snapshot_bytes_per_second),
             config,
+            capacity: Mutex::default(),
             members: RwLock::default(),
             handler: OnceLock::new(),
             call_handler: OnceLock::new(),
@@ -337,10 +340,23 @@ impl Peers {
 
     /// Queues this node's health report for every peer.
     pub(crate) fn send_report(&self, report: &Report) {
-        let report = Bytes::from(postcard::to_allocvec(report).expect("plain data always encodes"));
+        let capacity = *self.0.capacity.lock().expect("no holder of this lock panics");
+        let report =
+            Bytes::from(postcard::to_allocvec(&(report, capacity)).expect("plain data always encodes"));
         for member in self.0.members.read().expect("no holder of this lock panics").by_peer.values() {
             member.queue.push_report(report.clone());
         }
+    }
+
+    /// Sets what later reports say of this node's disk.
+    pub(crate) fn report_capacity(&self, capacity: Capacity) {
+        *self.0.capacity.lock().expect("no holder of this lock panics") = Some(capacity);
+    }
+
+    /// What the connected peers have reported of their disks.
+    pub(crate) fn capacities(&self) -> BTreeMap<PeerId, Capacity> {
+        let members = self.0.members.read().expect("no holder of this lock panics");
+        members.by_peer.iter().filter_map(|(peer, member)| Some((*peer, member.queue.capacity()?))).collect()
     }
 
     /// What the stream to a peer has measured since the last call.

@@ -5,6 +5,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 use kotoba_base::limits::GRPC_MESSAGE_BYTES_MAX;
 use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1::{self, peer_service_client::PeerServiceClient};
+use kotoba_rpc::wire::errors;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -22,6 +23,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
@@ -262,10 +264,12 @@ async fn open<'a>(
     address: &str,
     queue: &'a Arc<PeerQueue>,
 ) -> Result<OpenStream<'a>, Attempt> {
-    let mut client = match connect(peers, address, peers.tunnel_at(address)).await {
-        Ok(client) => client,
+    let channel = match dial(peers, address, peers.tunnel_at(address)).await {
+        Ok(channel) => channel,
         Err(error) => return Err(Attempt::not_reached(record, &error_chain(&error))),
     };
+    check_secret(peers, record, &channel).await?;
+    let mut client = client_of(Signed::new(channel, peers.0.config.signature.clone()));
     let guard = Closing { queue, connection: queue.begin() };
     let frames = FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.brief());
     let (_outbound, tail) = mpsc::channel(1);
@@ -299,6 +303,25 @@ async fn open<'a>(
     Ok(OpenStream { guard, inbound, _outbound })
 }
 
+/// Refuses a peer that has no cluster secret, if this node requires one. Such a peer lets a call with a wrong secret in. One with
+/// another secret refuses the stream by itself.
+async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> Result<(), Attempt> {
+    let Some(wrong) = peers.0.config.signature.with_wrong_secret() else { return Ok(()) };
+    let mut client = client_of(Signed::new(channel.clone(), wrong));
+    match timeout(HELLO_TIMEOUT, client.peer_stream(tokio_stream::empty())).await {
+        Ok(Err(status)) if errors::of_status(&status).code() == ErrorCode::ClusterSecret => Ok(()),
+        // What the stream's handler answers to a stream without frames.
+        Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
+            let what = format!("node {} has no cluster secret, and is sent nothing", record.node_id);
+            Err(Attempt::Refused(ClusterError::new(ErrorCode::ClusterSecret, what)))
+        }
+        Ok(Err(status)) => Err(Attempt::of_status(record, &status)),
+        Ok(Ok(_)) | Err(_) => {
+            Err(Attempt::not_reached(record, "it does not show that it has the cluster secret"))
+        }
+    }
+}
+
 /// A request whose metadata introduces this node.
 pub(super) fn introduced<M>(peers: &Peers, message: M) -> Request<M> {
     let (mut request, hello) = (Request::new(message), peers.0.config.hello.brief().encode_to_vec());
@@ -312,12 +335,19 @@ pub(super) async fn channel(
     address: &str,
     tunnel: Option<Arc<dyn Tunnel>>,
 ) -> Result<Signed, tonic::transport::Error> {
+    Ok(Signed::new(dial(peers, address, tunnel).await?, peers.0.config.signature.clone()))
+}
+
+async fn dial(
+    peers: &Peers,
+    address: &str,
+    tunnel: Option<Arc<dyn Tunnel>>,
+) -> Result<Channel, tonic::transport::Error> {
     let config = &peers.0.config;
     endpoint(address, config.tls.as_ref(), &config.network)?
         .over(Path { tunnel, abandoned: None })
         .connect()
         .await
-        .map(|channel| Signed::new(channel, config.signature.clone()))
 }
 
 /// A client of the peer service at `address`, connected.
@@ -326,9 +356,13 @@ pub(super) async fn connect(
     address: &str,
     tunnel: Option<Arc<dyn Tunnel>>,
 ) -> Result<PeerServiceClient<Signed>, tonic::transport::Error> {
-    Ok(PeerServiceClient::new(channel(peers, address, tunnel).await?)
+    channel(peers, address, tunnel).await.map(client_of)
+}
+
+fn client_of(channel: Signed) -> PeerServiceClient<Signed> {
+    PeerServiceClient::new(channel)
         .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+        .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
 }
 
 /// Ends a connection however its attempt ends, being aborted included.

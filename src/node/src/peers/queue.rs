@@ -236,6 +236,10 @@ impl PeerQueue {
         self.lock().reports.take_sample()
     }
 
+    pub(super) fn capacity(&self) -> Option<kotoba_consensus::placement::capacity::Capacity> {
+        self.lock().reports.capacity
+    }
+
     /// Adds a client's write. Its responder is answered in every case.
     #[expect(clippy::disallowed_methods, reason = "an answer is not waited for for ever")]
     pub(super) fn push_forward(&self, partition: u32, command: Bytes, responder: ForwardResponder) {

@@ -7,6 +7,7 @@
 use std::{mem, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
+use kotoba_consensus::placement::capacity::Capacity;
 use kotoba_consensus::placement::health::{LinkSample, Report};
 use kotoba_db_cluster_proto::v1;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,8 @@ pub(super) struct ReportExchange {
     /// The oldest timestamp that is not echoed yet, and when it arrived.
     to_echo: Option<(Duration, Instant)>,
     sample: LinkSample,
+    /// It follows the report, where earlier releases do not look.
+    pub(super) capacity: Option<Capacity>,
 }
 
 impl ReportExchange {
@@ -81,8 +84,9 @@ impl ReportExchange {
 
     /// `None`: the bytes are malformed.
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant) -> Option<()> {
-        let (header, report): (Header, Report) =
-            postcard::from_bytes(&bytes[..bytes.len().min(REPORT_BYTES_MAX)]).ok()?;
+        let ((header, report), rest): ((Header, Report), _) =
+            postcard::take_from_bytes(&bytes[..bytes.len().min(REPORT_BYTES_MAX)]).ok()?;
+        self.capacity = postcard::from_bytes(rest).unwrap_or(None);
         self.to_echo.get_or_insert((header.timestamp, now));
         let round_trip =
             self.origin.zip(header.echo).map(|(origin, echo)| (now - origin).saturating_sub(echo));

@@ -16,7 +16,7 @@ use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupId, Index, Position, SnapshotMeta, Term},
 };
-use kotoba_graph::{Cid, Command, Execute, GraphOperation, RoutingKey, routing_key};
+use kotoba_graph::{Cid, Command, Execute, GraphOperation, RoutingKey, commit::Preamble, routing_key};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::wal::{Entry, EntryKind, GroupWrite};
 use tokio::time::Instant;
@@ -214,11 +214,11 @@ impl Ledger {
     /// # Errors
     /// Where there is no room, or the same request asked for something else.
     pub(super) fn take(&mut self, write: &Write, way: Way, now: Instant) -> Result<Taken, ClusterError> {
-        let command = write.command();
+        let command = queued(write);
         let name = name_of(write);
         if let Some(&number) = self.names.get(&name) {
             let known = &self.items[&number];
-            if known.command != command {
+            if Preamble::split(&known.command).1 != Preamble::split(&command).1 {
                 let what = format!("request {} was used for another operation that is still queued", name.1);
                 return Err(ClusterError::new(ErrorCode::RequestReused, what));
             }
@@ -377,7 +377,7 @@ impl Ledger {
         };
         if let Some(session) = again {
             let (write, way) = (Write { session, ..item.write() }, item.way);
-            self.accept(write.command(), &write, way, now);
+            self.accept(queued(&write), &write, way, now);
         }
         self.settle(number, now);
         true
@@ -548,12 +548,18 @@ fn taken(number: u64, way: Way) -> Record {
     Record::Taken { number, partition: way.partition.map(number_of), target: way.target.map(number_of) }
 }
 
+/// A write as the queue stores it.
+fn queued(write: &Write) -> Bytes {
+    Preamble { user: &write.user, ..Preamble::default() }.before(write.command())
+}
+
 fn write_of(command: &[u8], partition: Option<PartitionId>) -> Result<Write, ClusterError> {
     let damaged = |what: String| ClusterError::new(ErrorCode::DataDirDamaged, what);
+    let (Preamble { user, .. }, command) = Preamble::split(command);
     match Command::decode(command) {
         Ok(Command::Execute(Execute { client_id, request_id, acked_below, operation })) => {
             let session = Session { client_id, request_id: request_id.0, acked_below: acked_below.0 };
-            Ok(Write::new(session, operation, partition))
+            Ok(Write { user: user.to_owned(), ..Write::new(session, operation, partition) })
         }
         Ok(Command::Verify(_)) => Err(damaged("the queue holds something that is no write".to_owned())),
         Err(error) => Err(damaged(format!("a queued write cannot be read: {error}"))),

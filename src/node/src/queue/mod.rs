@@ -159,9 +159,9 @@ impl Queue {
 
     /// Takes a write; answers when it is durable here. Writes are taken in the order of these calls, whenever their answers are
     /// waited for.
-    pub fn take(&self, request: ClientRequest) -> impl Future<Output = ClientResponse> + use<> {
+    pub fn take(&self, request: ClientRequest, user: &str) -> impl Future<Output = ClientResponse> + use<> {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
-        let taken = self.prepare(request).and_then(|write| self.send(write));
+        let taken = self.prepare(request, user).and_then(|write| self.send(write));
         let router = Arc::clone(&self.router);
         async move {
             let taken = match taken {
@@ -184,14 +184,15 @@ impl Queue {
         self.send(Write::new(session, operation, None))?.answer(self.router.deadline).await
     }
 
-    fn prepare(&self, request: ClientRequest) -> Result<Write, ClusterError> {
+    fn prepare(&self, request: ClientRequest, user: &str) -> Result<Write, ClusterError> {
         let request = if request.client_id.is_empty() {
             let Session { client_id, request_id, .. } = self.own_session()?;
             ClientRequest { client_id, request_id, ..request }
         } else {
             request
         };
-        let write = self.router.prepare(request)?.write;
+        // Earlier programs cannot read a queued write with a user.
+        let write = self.router.prepare(request, if self.router.has_commit_ids() { user } else { "" })?.write;
         if write.extras.are_optional() {
             return Ok(write);
         }

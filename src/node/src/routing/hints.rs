@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{Arc, Mutex},
 };
 
 use kotoba_base::level::FeatureLevel;
@@ -89,7 +89,7 @@ impl Routing {
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.shared().disk_full.load(Relaxed)
+        self.shared().disks.is_stopped()
     }
 
     /// Whether this node has a replica of the group that is worth waiting for.

@@ -23,8 +23,8 @@ pub enum TransactionHook {
     LearnTimestamp,
     /// The same, but only if that is quick. It never fails.
     RefreshTimestamp,
-    /// Commit a constrained write that a partition has returned. Its session tells afterwards whether that succeeded.
-    Commit(PartitionId, Bytes),
+    /// Commit a user's constrained write that a partition has returned. Its session tells afterwards whether that succeeded.
+    Commit(PartitionId, String, Bytes),
     /// Resolve the intents of those of these transactions that have committed. The others are not waited for.
     Finish(PartitionId, BTreeSet<Holder>),
 }

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
-    history::{Usage, UsageScan},
+    history::{Purge, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{HistoryPage, Page, PageOf},
     transaction::{Left, ReadScope},
@@ -119,6 +121,19 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// Whether collection up to a horizon would have work.
     fn is_collectable(&self, _partition: PartitionId, _horizon: Timestamp) -> Result<bool, ClusterError> {
         Ok(false)
+    }
+    /// The lowest timestamp at which a replica can be read.
+    fn oldest_snapshot(&self, _partition: PartitionId) -> Result<Timestamp, ClusterError> {
+        Ok(Timestamp::ZERO)
+    }
+    /// See [`Purge::find`].
+    fn find_purge(
+        &self,
+        _: PartitionId,
+        _: Range<Timestamp>,
+        _after: Option<[u8; 32]>,
+    ) -> Result<Purge, ClusterError> {
+        Ok(Purge::default())
     }
     /// One step of a measurement.
     fn measure_history(&self, _: PartitionId, _: &mut UsageScan) -> Result<Option<Usage>, ClusterError> {

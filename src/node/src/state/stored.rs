@@ -181,6 +181,20 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         history::is_collectable(&self.0.group_view(group), group, horizon).map_err(failed(partition))
     }
 
+    fn oldest_snapshot(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
+        self.at_once(partition, |view| history::oldest_snapshot(view, partition.group()))
+    }
+
+    fn find_purge(
+        &self,
+        partition: PartitionId,
+        range: std::ops::Range<Timestamp>,
+        after: Option<[u8; 32]>,
+    ) -> Result<history::Purge, ClusterError> {
+        let group = partition.group();
+        history::Purge::find(&self.0.group_view(group), group, range, after).map_err(failed(partition))
+    }
+
     fn measure_history(
         &self,
         partition: PartitionId,
@@ -276,7 +290,9 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
                 Err(backup::refusal(&format!("partition {} has feature level {level}", partition.0), level))
             }
             BackupFormat::First { .. } | BackupFormat::UpTo(_) => {
-                let export = snapshot::export_compatible(view, group).map_err(failed(partition))?;
+                let readable =
+                    if let BackupFormat::UpTo(readable) = format { readable } else { FeatureLevel::FIRST };
+                let export = snapshot::export_compatible(view, group, readable).map_err(failed(partition))?;
                 Ok(Box::new(export.map(move |frame| frame.map_err(failed(partition)))))
             }
         }

@@ -170,9 +170,9 @@ impl Pipeline {
     }
 
     /// Takes a request. Its answer comes from [`Pipeline::next`], in any order.
-    pub fn submit(&mut self, request: ClientRequest) {
+    pub fn submit(&mut self, request: ClientRequest, user: &str) {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
-        match self.router.prepare(request) {
+        match self.router.prepare(request, user) {
             Ok(prepared) => self.admit(prepared),
             Err(failure) => {
                 let session = Session { client_id, request_id, acked_below: 0 };
@@ -302,6 +302,9 @@ impl Pipeline {
         let (Some(partition), Some(command)) = (in_flight.partition, in_flight.command.clone()) else {
             return;
         };
+        if let Err(full) = self.router.handle.shared.check_room(partition) {
+            return self.give_up(token, &full);
+        }
         let group = partition.group();
         match self.router.routing.route(group, in_flight.attempts) {
             Route::Here => {
@@ -395,7 +398,7 @@ impl Pipeline {
             }
             Ok(Some(EdgePlace { partition, target: None })) => {
                 // No edge: the state machine says so, in its session.
-                let command = self.router.entry(&in_flight.write, in_flight.write.command());
+                let command = self.router.entry(&in_flight.write, in_flight.write.command(), Timestamp::ZERO);
                 self.provide(token, Need::Nothing { partition, command });
             }
             Ok(None) => {
@@ -427,17 +430,25 @@ impl Pipeline {
 
     fn settle(&mut self, token: u64, attempt: Attempt) {
         let Some(in_flight) = self.writes.get_mut(&token) else { return };
-        let Attempt::Answered(mut response) = attempt else { return self.again(token, attempt) };
+        let mut response = match attempt {
+            Attempt::Answered(response) => response,
+            Attempt::Again { ref failure, .. } => {
+                // The partition may have refused a new edge because its target was checked too long ago.
+                let is_unwritten = in_flight.target.as_ref().is_some_and(|target| target.written.is_none());
+                if failure.code() == ErrorCode::Busy && is_unwritten {
+                    in_flight.command = None;
+                }
+                return self.again(token, attempt);
+            }
+        };
         in_flight.sent_to = None;
         if response.success {
             return self.confirm_target(token, response);
         }
         if !response.transaction.is_empty() {
             in_flight.was_uncertain = std::mem::replace(&mut in_flight.uncertain, true);
-            return self.ask_for(
-                token,
-                TransactionHook::Commit(PartitionId(response.partition), response.transaction),
-            );
+            let (partition, user) = (PartitionId(response.partition), in_flight.write.user.clone());
+            return self.ask_for(token, TransactionHook::Commit(partition, user, response.transaction));
         }
         if let Some(cid) = in_flight.write.node_missing(&response) {
             in_flight.refused = Some(response);

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
 use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
-use kotoba_graph::{Cid, Generation, GraphOperation, RequestId, RoutingKey, routing_key, single::Extras};
+use kotoba_graph::{
+    Cid, Generation, GraphOperation, RequestId, RoutingKey, commit::Preamble, routing_key, single::Extras,
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert, entities::marks_from_wire, marks},
@@ -30,6 +32,8 @@ pub struct Write {
     /// The partition the client says the entity is in.
     pub hint: Option<PartitionId>,
     pub extras: Extras,
+    /// Who has asked for it. Empty: no user.
+    pub user: String,
 }
 
 /// A write and what it lacks.
@@ -82,7 +86,7 @@ impl Session {
 impl Write {
     /// One that says nothing beside its operation.
     pub fn new(session: Session, operation: GraphOperation, hint: Option<PartitionId>) -> Self {
-        Self { session, operation, hint, extras: Extras::default() }
+        Self { session, operation, hint, extras: Extras::default(), user: String::new() }
     }
 
     /// The entry to propose for an operation that is complete.
@@ -153,7 +157,7 @@ impl Router {
     ///
     /// # Errors
     /// Where the request cannot be carried out by anyone.
-    pub fn prepare(&self, request: ClientRequest) -> Result<Prepared, ClusterError> {
+    pub fn prepare(&self, request: ClientRequest, user: &str) -> Result<Prepared, ClusterError> {
         let session = Session {
             client_id: request.client_id,
             request_id: request.request_id,
@@ -175,7 +179,7 @@ impl Router {
             breaks_constraint: false,
         };
         marks::check(&extras, &operation)?;
-        Ok(self.prepare_write(Write { session, operation, hint, extras }))
+        Ok(self.prepare_write(Write { session, operation, hint, extras, user: user.to_owned() }))
     }
 
     /// Finds out what a write needs.
@@ -189,12 +193,25 @@ impl Router {
         (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.shared.known())
     }
 
-    /// The entry for a write's command. In a cluster without transactions that is mostly the command itself.
-    pub(super) fn entry(&self, write: &Write, command: Bytes) -> Bytes {
-        match self.after().unwrap_or_default() {
+    pub(crate) fn has_commit_ids(&self) -> bool {
+        self.handle.shared.level() >= FeatureLevel::COMMIT_IDS
+    }
+
+    /// The highest timestamp that a write can have before the oracle issues one above `known`.
+    pub(super) fn reach_of(&self, known: Timestamp) -> Timestamp {
+        if self.has_commit_ids() { known.stride_end() } else { known }
+    }
+
+    /// The entry for a write's command. In a cluster without transactions and users that is mostly the command itself. `checked` was
+    /// known before the target of an edge was read.
+    pub(super) fn entry(&self, write: &Write, command: Bytes, checked: Timestamp) -> Bytes {
+        let known = self.after().unwrap_or_default();
+        let entry = match known.max(write.extras.after.min(self.reach_of(known))) {
             Timestamp::ZERO if write.extras.are_optional() => command,
             after => Extras { after, ..write.extras.clone() }.before(&command),
-        }
+        };
+        let preamble = Preamble { user: &write.user, known: checked, is_batch: false };
+        if self.has_commit_ids() { preamble.before(entry) } else { entry }
     }
 
     pub(super) fn need(&self, write: &Write) -> Need {
@@ -204,7 +221,7 @@ impl Router {
             None if write.extras.after > Timestamp::ZERO && self.may_have_missed_transactions() => {
                 return Need::Level;
             }
-            Some(known) if write.extras.after > known => return Need::Number,
+            Some(known) if write.extras.after > self.reach_of(known) => return Need::Number,
             Some(_) if self.needs_recent_timestamp() => return Need::RecentTimestamp,
             Some(_) | None => {}
         }
@@ -222,9 +239,10 @@ impl Router {
                 target: *target,
                 target_partition: partition_of(target),
             },
-            (RoutingKey::Identity(cid), _) => {
-                Need::Nothing { partition: partition_of(&cid), command: self.entry(write, write.command()) }
-            }
+            (RoutingKey::Identity(cid), _) => Need::Nothing {
+                partition: partition_of(&cid),
+                command: self.entry(write, write.command(), Timestamp::ZERO),
+            },
             (RoutingKey::Edge(edge), _) => match (self.locations.get(&edge), self.targets.get(&edge)) {
                 (Some(partition), Some(target)) => {
                     Need::Target { partition, target, target_partition: partition_of(&target) }

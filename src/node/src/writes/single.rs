@@ -26,9 +26,9 @@ use crate::{
 
 impl Router {
     /// Carries out one write and waits for its outcome.
-    pub async fn execute(self: &Arc<Self>, request: ClientRequest) -> ClientResponse {
+    pub async fn execute(self: &Arc<Self>, request: ClientRequest, user: &str) -> ClientResponse {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
-        match self.prepare(request) {
+        match self.prepare(request, user) {
             Ok(prepared) => self.execute_prepared(prepared).await,
             Err(failure) => outcome::failed(&Session { client_id, request_id, acked_below: 0 }, &failure),
         }
@@ -42,7 +42,9 @@ impl Router {
     pub async fn execute_prepared(self: &Arc<Self>, prepared: Prepared) -> ClientResponse {
         let leads = |partition: &PartitionId| self.routing.route(partition.group(), 0) == Route::Here;
         let (write, partition, command) = match prepared {
-            Prepared { write, need: Need::Nothing { partition, command } } if leads(&partition) => {
+            Prepared { write, need: Need::Nothing { partition, command } }
+                if leads(&partition) && self.handle.shared.check_room(partition).is_ok() =>
+            {
                 (write, partition, command)
             }
             prepared => return self.in_pipeline(|pipeline| pipeline.admit(prepared)).await,

@@ -177,6 +177,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         absent: std::sync::RwLock::default(),
         append_epoch: 0.into(),
         append_counts: std::sync::Mutex::default(),
+        disks: Default::default(),
         disk_full: AtomicBool::new(false),
         flushes: Default::default(),
         health: watch::Sender::default(),
@@ -281,7 +282,7 @@ async fn an_attempt_that_fails_is_made_again_with_the_same_bytes() {
         2 => refused(Refusal::NotLeader(None)),
         _ => applied(),
     });
-    let response = router.execute(create(5)).await;
+    let response = router.execute(create(5), "").await;
     assert!(response.success, "{response:?}");
     assert_eq!((response.request_id, response.log_index), (5, 7));
     let proposals = proposals.lock().expect("no holder of this lock panics");
@@ -297,7 +298,7 @@ async fn a_deadline_tells_whether_an_attempt_may_still_take_effect() {
     ];
     for (answer, expected) in cases {
         let (router, _) = router(Duration::from_millis(100), Arc::default(), move |_| answer());
-        let response = router.execute(create(1)).await;
+        let response = router.execute(create(1), "").await;
         assert_eq!((response.success, code(&response)), (false, Some(expected)));
     }
 }
@@ -309,7 +310,7 @@ async fn every_write_of_a_pipeline_is_answered_once() {
         if before % 7 == 3 { Err(RequestError::OutcomeUnknown) } else { applied() }
     });
     let mut pipeline = Pipeline::new(router);
-    (1..=WRITES).for_each(|id| pipeline.submit(create(id)));
+    (1..=WRITES).for_each(|id| pipeline.submit(create(id), ""));
     let mut answered = Vec::new();
     while pipeline.in_flight() > 0 {
         let response = pipeline.next().await;
@@ -327,7 +328,7 @@ async fn edges_carry_the_life_of_their_target_and_targets_are_asked_for_together
     let reads = Arc::new(Living { dead: vec![dead], ..Living::default() });
     let (router, proposals) = router(Duration::from_secs(20), Arc::clone(&reads), |_| applied());
     let mut pipeline = Pipeline::new(router);
-    (1..=EDGES).for_each(|id| pipeline.submit(edge(id, if id == 9 { dead } else { alive })));
+    (1..=EDGES).for_each(|id| pipeline.submit(edge(id, if id == 9 { dead } else { alive }), ""));
     while pipeline.in_flight() > 0 {
         pipeline.next().await;
     }
@@ -361,7 +362,7 @@ async fn requests_that_cannot_be_carried_out_are_refused_before_they_are_propose
         ),
     ];
     for (request, expected) in cases {
-        let response = router.execute(request.clone()).await;
+        let response = router.execute(request.clone(), "").await;
         assert_eq!((response.success, code(&response)), (false, Some(expected)), "{request:?}");
     }
     assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
@@ -372,7 +373,7 @@ async fn an_edge_is_not_found_only_after_every_partition_said_so() {
     let (router, proposals) = router(Duration::from_secs(20), Arc::default(), |_| applied());
     let delete =
         request(1, operation::Kind::DeleteEdge(v1::DeleteEdge { cid: Cid::of(b"edge").to_string() }));
-    let response = router.execute(delete).await;
+    let response = router.execute(delete, "").await;
     assert_eq!(code(&response), Some(ErrorCode::NotFound));
     assert_eq!(proposals.lock().expect("no holder of this lock panics").len(), 0);
 }
@@ -393,7 +394,7 @@ async fn nobody_waits_where_the_only_replica_is_out_of_service() {
     let delete = v1::DeleteEdge { cid: Cid::of(b"edge").to_string() };
     let writes = [create(1), edge(2, Cid::of(b"target")), request(3, operation::Kind::DeleteEdge(delete))];
     for write in writes {
-        let response = tokio::time::timeout(at_once, router.execute(write)).await.expect("an answer");
+        let response = tokio::time::timeout(at_once, router.execute(write, "")).await.expect("an answer");
         assert_eq!((response.success, code(&response)), (false, Some(ErrorCode::DataDirDamaged)));
         assert!(response.error_message.contains("entry 7 cannot be read"), "{response:?}");
     }
@@ -444,7 +445,7 @@ async fn an_edge_with_a_new_number_looks_at_its_target_again() {
     {
         let reads = Arc::new(Living::default());
         let (router, _) = numbered(known, written, Arc::clone(&reads));
-        let response = router.execute(edge(1, Cid::of(b"target"))).await;
+        let response = router.execute(edge(1, Cid::of(b"target")), "").await;
         assert_eq!((reads.questions.load(Ordering::Relaxed), response.error_code.as_str()), (looks, code));
     }
 }
@@ -461,7 +462,7 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
         }
     });
     for (id, after) in (1..).zip([4, 9, u64::MAX]) {
-        assert!(router.execute(ClientRequest { after, ..create(id) }).await.success);
+        assert!(router.execute(ClientRequest { after, ..create(id) }, "").await.success);
     }
     let proposals = proposals.lock().expect("no holder of this lock panics");
     assert_eq!(
@@ -473,7 +474,7 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
 #[tokio::test]
 async fn a_clients_number_is_not_dropped_by_a_node_that_has_not_heard_of_transactions() {
     let (router, proposals) = router(Duration::from_millis(200), Arc::default(), |_| applied());
-    let early = router.execute(ClientRequest { after: 5, ..create(1) }).await;
+    let early = router.execute(ClientRequest { after: 5, ..create(1) }, "").await;
     assert_eq!(code(&early), Some(ErrorCode::Unavailable));
     assert!(proposals.lock().expect("no holder of this lock panics").is_empty());
 }

@@ -56,7 +56,7 @@ impl Binder<'_> {
             let message = format!("There is no procedure {}: SHOW PROCEDURES lists them", call.name);
             return Err(Error::compile(Error::PROCEDURE, "ProcedureNotFound", at, message));
         };
-        if procedure.writes && self.only_reads {
+        if procedure.writes() && self.only_reads {
             let message = format!("A subquery in an expression only reads, and {} writes", call.name);
             return Err(Error::syntax("InvalidClauseComposition", at, message));
         }
@@ -130,7 +130,7 @@ impl Binder<'_> {
         if let Some(query) = procedure.query() {
             let was_muted = self.usage.is_muted.replace(true);
             self.inline(procedure, query, arguments, columns)?;
-            self.usage.is_muted.set(was_muted || procedure.writes);
+            self.usage.is_muted.set(was_muted || procedure.writes());
         } else {
             let is_void = procedure.columns.is_empty();
             self.plan.push(Operator::Procedure {

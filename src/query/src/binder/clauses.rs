@@ -170,6 +170,7 @@ impl Binder<'_> {
     /// The operators of subqueries run for all rows before any is written. Where they take along a part of an expression that
     /// reads what the clause writes, as in `SET a.n = coalesce(a.n, COUNT { .. }) + 1`, the clause runs row by row instead.
     pub(super) fn set(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
+        self.usage.add_assignments(items);
         let (mut plan, ()) = self.capture(|binder| binder.set_at_once(items))?;
         let is_more_than_subquery = |operator: &Operator| match operator {
             Operator::Rollup { plan, .. } => matches!(plan.first(), Some(Operator::Unwind { .. })),

@@ -38,6 +38,7 @@ use self::{
     usage::Usage,
 };
 use super::{
+    effect::{Effect, operators},
     error::Error,
     notification::Findings,
     parser::ast::{Body, Expression, Query, Statement},
@@ -63,7 +64,10 @@ pub(crate) struct BoundStatement {
     /// The names of the slots before the first projection.
     pub(crate) names: Names,
     pub(crate) findings: Findings,
+    /// It needs a transaction for writing.
     pub(crate) writes: bool,
+    pub(crate) effect: Effect,
+    pub(crate) erases: bool,
     pub(crate) privilege: Privilege,
     /// What it does in place of a plan.
     pub(crate) user_command: Option<UserCommand<Operand>>,
@@ -127,7 +131,14 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
                 }));
             }
             let writes = binder.plan.iter().any(Operator::writes);
+            let erases = operators(&binder.plan).any(Operator::erases);
+            if erases && operators(&binder.plan).any(|operator| operator.effect() == Effect::Write) {
+                let message = "db.erase cannot be rolled back, so its statement may not write: commit the writes first, then erase";
+                return Err(Error::syntax("InvalidClauseComposition", query.at, message));
+            }
             Ok(BoundStatement {
+                effect: operators(&binder.plan).map(Operator::effect).max().unwrap_or_default(),
+                erases,
                 benefit: Benefit::of(&binder.plan, width),
                 privilege: privilege::of_query(&binder.plan),
                 user_command: None,
@@ -152,6 +163,7 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
                 plan,
                 parameters,
                 writes: true,
+                effect: Effect::Irreversible,
                 privilege: Privilege::Schema,
                 levels: statement.levels,
                 ..BoundStatement::default()
@@ -160,6 +172,7 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
         Body::Users(command) => Ok(BoundStatement {
             parameters,
             writes: true,
+            effect: Effect::Irreversible,
             privilege: command.privilege(),
             user_command: Some((**command).clone()),
             ..BoundStatement::default()

@@ -162,10 +162,6 @@ fn arithmetic_type(operator: Arithmetic, left: &Type, right: &Type) -> Option<Ty
                 || both(Kind::ANY) && (left.kind.meets(Kind::LIST) || right.kind.meets(Kind::LIST)))
             .then(|| if is_number(left) && is_number(right) { Type::of(number) } else { Type::ANY })
         }
-        Arithmetic::Concatenate => {
-            let common = Kind(left.kind.0 & right.kind.0 & Kind::STRING.or(Kind::LIST).0);
-            common.meets(Kind::ANY).then(|| Type::of(common))
-        }
         Arithmetic::Modulo | Arithmetic::Power => both(number).then(|| Type::of(number)),
         _ => both(other)
             .then(|| if is_number(left) && is_number(right) { Type::of(number) } else { Type::ANY }),

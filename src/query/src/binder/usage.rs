@@ -2,13 +2,14 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeSet,
     sync::Arc,
 };
 
 use crate::{
     NameKind,
     notification::{Findings, NAMES_MAX, NameUse},
-    parser::ast::Labels,
+    parser::ast::{Expression, ExpressionKind, Labels, SetItem},
     plan::Pattern,
 };
 
@@ -36,6 +37,32 @@ impl Usage {
                 items.iter().for_each(|item| self.add_labels(kind, item, at));
             }
             Labels::Any | Labels::Dynamic(_) => {}
+        }
+    }
+
+    /// Notes an assignment that reads a property which an earlier one of its group assigns. It gets the old value.
+    pub(super) fn add_assignments(&self, items: &[SetItem]) {
+        let mut assigned = BTreeSet::new();
+        for item in items {
+            let (entity, name, value) = match item {
+                SetItem::Property { entity, name, value } => (entity, Some(name), value),
+                SetItem::Dynamic { entity, value, .. } => (entity, None, value),
+                SetItem::Replace { .. } | SetItem::Merge { .. } | SetItem::Labels { .. } => {
+                    assigned.clear();
+                    continue;
+                }
+            };
+            value.any(&|part: &Expression| {
+                let ExpressionKind::Property(owner, name) = &part.kind else { return false };
+                let is_stale = matches!(&owner.kind, ExpressionKind::Variable(variable) if assigned.contains(&(variable, name)));
+                if is_stale {
+                    self.findings.borrow_mut().old_value.get_or_insert_with(|| (owner.at, Arc::clone(name)));
+                }
+                is_stale
+            });
+            if let (ExpressionKind::Variable(variable), Some(name)) = (&entity.kind, name) {
+                assigned.insert((variable, name));
+            }
         }
     }
 

@@ -18,12 +18,6 @@ pub(super) fn to_float(integer: i64) -> f64 {
 pub(crate) fn apply(operator: Arithmetic, left: Value, right: Value, meter: &Meter) -> Result<Value, Error> {
     match (&left, &right) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
-        (Value::String(_), Value::String(_)) | (Value::List(_), Value::List(_))
-            if operator == Arithmetic::Concatenate =>
-        {
-            add(left, right, meter)
-        }
-        _ if operator == Arithmetic::Concatenate => Err(mismatch(operator, &left, &right)),
         (Value::Integer(a), Value::Integer(b)) => integers(operator, *a, *b),
         (Value::Integer(a), Value::Float(b)) => Ok(floats(operator, to_float(*a), *b)),
         (Value::Float(a), Value::Integer(b)) => Ok(floats(operator, *a, to_float(*b))),
@@ -52,7 +46,7 @@ fn mismatch(operator: Arithmetic, left: &Value, right: &Value) -> Error {
 
 fn integers(operator: Arithmetic, a: i64, b: i64) -> Result<Value, Error> {
     let result = match operator {
-        Arithmetic::Add | Arithmetic::Concatenate => a.checked_add(b),
+        Arithmetic::Add => a.checked_add(b),
         Arithmetic::Subtract => a.checked_sub(b),
         Arithmetic::Multiply => a.checked_mul(b),
         Arithmetic::Divide | Arithmetic::Modulo if b == 0 => {
@@ -76,7 +70,7 @@ pub(super) fn overflow(what: &str) -> Error {
 
 fn floats(operator: Arithmetic, a: f64, b: f64) -> Value {
     Value::Float(match operator {
-        Arithmetic::Add | Arithmetic::Concatenate => a + b,
+        Arithmetic::Add => a + b,
         Arithmetic::Subtract => a - b,
         Arithmetic::Multiply => a * b,
         Arithmetic::Divide => a / b,

@@ -142,7 +142,7 @@ enum State {
     LoadCsv(Box<load_csv::Loading>),
     /// A full-text search for an input row.
     Search(Box<(Row, TextCursor)>),
-    History(Box<procedure::HistoryCall>),
+    GraphCall(Box<procedure::GraphCall>),
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
@@ -332,7 +332,7 @@ impl Stage {
                 | State::Unwind(_)
                 | State::LoadCsv(_)
                 | State::Search(_)
-                | State::History(_)
+                | State::GraphCall(_)
                 | State::Inner(_)
         )
     }

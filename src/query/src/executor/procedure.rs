@@ -2,15 +2,15 @@
 
 use super::{DynContext, Output, Row, Stage, State};
 use crate::{
-    EntityKind, Error, HistoryProcedure, Procedure, Value,
+    EntityKind, Error, GraphProcedure, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
     search::TextCursor,
 };
 
-/// A call of a procedure about history, for an input row.
+/// A call of a procedure that the graph runs, for an input row.
 #[derive(Debug)]
-pub(super) struct HistoryCall {
+pub(super) struct GraphCall {
     row: Row,
     arguments: Vec<Value>,
     /// Where its next page begins.
@@ -29,8 +29,8 @@ impl Stage {
         if let Some(entity) = procedure.text_search() {
             return Box::pin(self.search_text(procedure, entity, arguments, columns, session)).await;
         }
-        if let Some(history) = procedure.history() {
-            return Box::pin(self.call_history(procedure, history, arguments, columns, session)).await;
+        if let Some(of_graph) = procedure.of_graph() {
+            return Box::pin(self.call_procedure(procedure, of_graph, arguments, columns, session)).await;
         }
         if self.inbox.rows.is_empty() {
             return Ok(self.inbox.wait());
@@ -56,25 +56,29 @@ impl Stage {
         Ok(Output::Rows(found))
     }
 
-    async fn call_history(
+    async fn call_procedure(
         &mut self,
         procedure: &Procedure,
-        history: HistoryProcedure,
+        of_graph: GraphProcedure,
         arguments: &[Expr],
         columns: &[(usize, Slot)],
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let State::History(call) = &mut self.state else {
+        let State::GraphCall(call) = &mut self.state else {
+            // An erasure changes the snapshot that its input is read from.
+            if of_graph == GraphProcedure::Erase && !self.inbox.is_complete {
+                return Ok(Output::Hungry);
+            }
             let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
             session.run.meter.read_all_properties();
             let arguments = all(arguments, &mut row.values, &session.run.env())?;
             procedure.check_types(&arguments)?;
-            self.state = State::History(Box::new(HistoryCall { row, arguments, after: None }));
+            self.state = State::GraphCall(Box::new(GraphCall { row, arguments, after: None }));
             return Ok(Output::NOTHING_YET);
         };
         let mut rows = Vec::new();
-        if procedure.writes || !self.satisfied.has(&call.row) {
-            let page = session.graph.call_history(history, &call.arguments, call.after.as_deref()).await?;
+        if procedure.writes() || !self.satisfied.has(&call.row) {
+            let page = session.graph.call_procedure(of_graph, &call.arguments, call.after.as_deref()).await?;
             rows.extend(page.items.iter().map(|answer| joined(&call.row, answer, columns)));
             call.after = page.resume;
         } else {

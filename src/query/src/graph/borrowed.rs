@@ -12,7 +12,7 @@ use crate::{
     notification::NameKind,
     numeric_id::EntityRef,
     pool::Pool,
-    procedures::HistoryProcedure,
+    procedures::GraphProcedure,
     projection::{EntityKind, IndexKey, Projection},
     search::{SearchIndex, SearchView},
     temporary::TemporaryFiles,
@@ -150,13 +150,17 @@ impl<G: Graph> Graph for &mut G {
         (**self).read_as_of(point).await
     }
 
-    async fn call_history(
+    fn take_notifications(&mut self) -> Vec<crate::Notification> {
+        (**self).take_notifications()
+    }
+
+    async fn call_procedure(
         &mut self,
-        procedure: HistoryProcedure,
+        procedure: GraphProcedure,
         arguments: &[Value],
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, Failure> {
-        (**self).call_history(procedure, arguments, after).await
+        (**self).call_procedure(procedure, arguments, after).await
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {

@@ -10,7 +10,7 @@ use crate::{
     fragment::{Fragment, Scanned},
     notification::NameKind,
     numeric_id::EntityRef,
-    procedures::HistoryProcedure,
+    procedures::GraphProcedure,
     projection::{EntityKind, IndexKey, Projection},
     search::{SearchIndex, SearchView},
     transactions::{Termination, TransactionInfo},
@@ -79,7 +79,7 @@ dyn_graph! {
         fn search_view(&mut self, index: &'a SearchIndex) -> Result<Option<SearchView>, Failure>;
         fn await_search_indexes(&mut self, indexes: &'a [SearchIndex], timeout: Duration) -> Result<bool, Failure>;
         fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure>;
-        fn call_history(&mut self, procedure: HistoryProcedure, arguments: &'a [Value], after: Option<&'a [u8]>) -> Result<Page<Vec<Value>>, Failure>;
+        fn call_procedure(&mut self, procedure: GraphProcedure, arguments: &'a [Value], after: Option<&'a [u8]>) -> Result<Page<Vec<Value>>, Failure>;
         fn users(&mut self) -> Result<Vec<UserInfo>, Failure>;
         fn find_nodes(&mut self, filters: &'a [NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure>;
         fn scan_relationships(&mut self, kinds: &'a [Arc<str>], after: Option<&'a [u8]>) -> Result<Page<Arc<Relationship>>, Failure>;

@@ -20,7 +20,7 @@ use super::{
     notification::NameKind,
     numeric_id::{EntityRef, derived_id, scan_for_ids},
     pool::Pool,
-    procedures::HistoryProcedure,
+    procedures::GraphProcedure,
     projection::{EntityKind, IndexKey, Projection},
     search::{SearchIndex, SearchView},
     temporary::TemporaryFiles,
@@ -363,11 +363,17 @@ pub trait Graph: Send {
         async { Err(Failure::no_history()) }
     }
 
+    /// What the statement's client should know of its reads and calls.
+    #[doc(hidden)]
+    fn take_notifications(&mut self) -> Vec<crate::Notification> {
+        Vec::new()
+    }
+
     /// A page of the rows of a procedure about history.
     #[doc(hidden)]
-    fn call_history(
+    fn call_procedure(
         &mut self,
-        _procedure: HistoryProcedure,
+        _procedure: GraphProcedure,
         _arguments: &[Value],
         _after: Option<&[u8]>,
     ) -> impl Future<Output = Result<Page<Vec<Value>>, Failure>> + Send {

@@ -473,7 +473,6 @@ pub(crate) enum Comparison {
 pub(crate) enum Arithmetic {
     Add,
     /// `||`: joins two texts or two lists.
-    Concatenate,
     Subtract,
     Multiply,
     Divide,
@@ -484,7 +483,6 @@ pub(crate) enum Arithmetic {
 impl Arithmetic {
     pub(crate) const fn symbol(self) -> &'static str {
         match self {
-            Self::Concatenate => "||",
             Self::Add => "+",
             Self::Subtract => "-",
             Self::Multiply => "*",

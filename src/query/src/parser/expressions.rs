@@ -135,7 +135,7 @@ impl Cursor<'_> {
                 ">=" => symbol(Operator::Comparison(Comparison::GreaterOrEqual), COMPARISON),
                 ":" if *self.peek_at(1) == Token::Symbol(":") => Some((Operator::Is, TEST, 0)),
                 "=~" => symbol(Operator::Text(TextTest::Matches), TEST),
-                "||" => symbol(Operator::Arithmetic(Arithmetic::Concatenate), SUM),
+                "||" => symbol(Operator::Arithmetic(Arithmetic::Add), SUM),
                 "+" => symbol(Operator::Arithmetic(Arithmetic::Add), SUM),
                 "-" => symbol(Operator::Arithmetic(Arithmetic::Subtract), SUM),
                 "*" => symbol(Operator::Arithmetic(Arithmetic::Multiply), PRODUCT),

@@ -554,14 +554,8 @@ impl Operator {
     /// Whether it changes the graph.
     pub(crate) fn writes(&self) -> bool {
         match self {
-            Self::Create(_)
-            | Self::Merge(_)
-            | Self::Set(_)
-            | Self::Batches { .. }
-            | Self::Delete { .. }
-            | Self::ChangeSchema { .. } => true,
-            Self::Procedure { procedure, .. } => procedure.writes,
-            _ => self.children().any(Self::writes),
+            Self::Procedure { procedure, .. } => procedure.writes(),
+            _ => self.effect() > crate::Effect::Read || self.children().any(Self::writes),
         }
     }
 }

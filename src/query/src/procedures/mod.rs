@@ -4,13 +4,13 @@
 //! |---|---|
 //! | `registry` | the built-in procedures; `docs/procedures.md` is generated from it |
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
-//! | `history` | the procedures that the graph runs itself |
+//! | `graph` | the procedures that the graph runs itself |
 //! | `native` | the other bodies, which only read |
 //! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
 //! | `subgraph` | the search of `apoc.path` |
 //! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
-mod history;
+mod graph;
 mod native;
 mod registry;
 mod rules;
@@ -19,10 +19,11 @@ mod users;
 
 use std::sync::{Arc, LazyLock};
 
-pub use self::history::HistoryProcedure;
+pub use self::graph::GraphProcedure;
 pub(super) use self::native::KERNEL_VERSION;
 use self::native::Native;
 use super::{
+    effect::Effect,
     error::Error,
     eval::{Kind, equal, kind_name},
     executor::DynContext,
@@ -49,7 +50,7 @@ pub struct Procedure {
     pub(crate) columns: Vec<(Arc<str>, Kind)>,
     pub(crate) signature: Arc<str>,
     description: &'static str,
-    pub(crate) writes: bool,
+    pub(crate) effect: Effect,
     body: Body,
 }
 
@@ -61,7 +62,7 @@ enum Body {
     /// A full-text search, whose rows come a page at a time.
     TextSearch(EntityKind),
     /// The graph runs it, a page of rows at a time.
-    History(HistoryProcedure),
+    Graph(GraphProcedure),
     /// A query that sees the arguments as variables. A column that it does not return is null.
     Cypher(Arc<Query>),
 }
@@ -129,9 +130,14 @@ impl Procedure {
             columns,
             signature: signature.into(),
             description,
-            writes: false,
+            effect: Effect::Read,
             body,
         })
+    }
+
+    /// Whether it needs a transaction for writing. `TERMINATE TRANSACTIONS` does not.
+    pub(crate) fn writes(&self) -> bool {
+        self.effect > Effect::Read && !matches!(self.body, Body::Native(_))
     }
 
     /// The number of arguments without a default.
@@ -155,7 +161,7 @@ impl Procedure {
         match self.body {
             Body::Native(native) => native.privilege(),
             Body::Table(_) | Body::TextSearch(_) => Privilege::Read,
-            Body::History(procedure) => procedure.privilege(),
+            Body::Graph(procedure) => procedure.privilege(),
             Body::Cypher(_) => Privilege::default(),
         }
     }
@@ -170,8 +176,8 @@ impl Procedure {
         if let Body::TextSearch(entity) = self.body { Some(entity) } else { None }
     }
 
-    pub(crate) fn history(&self) -> Option<HistoryProcedure> {
-        if let Body::History(procedure) = self.body { Some(procedure) } else { None }
+    pub(crate) fn of_graph(&self) -> Option<GraphProcedure> {
+        if let Body::Graph(procedure) = self.body { Some(procedure) } else { None }
     }
 
     pub(crate) fn check_types(&self, arguments: &[Value]) -> Result<(), Error> {
@@ -206,7 +212,7 @@ impl Procedure {
                 let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
                 Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
             }
-            Body::TextSearch(_) | Body::History(_) => unreachable!("the executor opens a cursor"),
+            Body::TextSearch(_) | Body::Graph(_) => unreachable!("the executor opens a cursor"),
             Body::Cypher(_) => unreachable!("the binder makes it a subquery"),
         }
     }

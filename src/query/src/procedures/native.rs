@@ -38,6 +38,24 @@ pub(super) enum Native {
 
 impl Native {
     /// No arm is a wildcard, so that a new procedure has to be classified.
+    pub(super) fn effect(self) -> crate::Effect {
+        match self {
+            Self::TerminateTransactions => crate::Effect::Irreversible,
+            Self::Report(_)
+            | Self::Databases
+            | Self::Indexes
+            | Self::Constraints
+            | Self::Users(_)
+            | Self::ShowTransactions
+            | Self::FindNodes
+            | Self::Nearest(_)
+            | Self::AwaitIndexes
+            | Self::Sleep
+            | Self::Subgraph
+            | Self::Validate => crate::Effect::Read,
+        }
+    }
+
     pub(super) fn privilege(self) -> Privilege {
         match self {
             Self::Users(listing) => listing.privilege(),
@@ -132,8 +150,8 @@ pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {
         vec![
             text(&own.name),
             text(own.description),
-            text(if own.writes { "WRITE" } else { "READ" }),
-            Value::Boolean(!own.writes),
+            text(if own.writes() { "WRITE" } else { "READ" }),
+            Value::Boolean(!own.writes()),
             text(&own.signature),
         ]
     };

@@ -1,22 +1,22 @@
 //! The built-in procedures. Their names, arguments and columns are those that programs for Neo4j and APOC use.
 
 use super::{
-    Body, HistoryProcedure, Procedure,
+    Body, GraphProcedure, Procedure,
     native::{self, Native, column},
     users::Listing,
 };
-use crate::{EntityKind, Privilege, Value};
+use crate::{Effect, EntityKind, Value};
 
 #[derive(Clone, Copy)]
 enum Source {
     Rust(Native),
     TextSearch(EntityKind),
-    History(HistoryProcedure),
+    Graph(GraphProcedure),
     Reads(&'static str),
     Writes(&'static str),
 }
 
-use Source::{History, Reads, Rust, TextSearch, Writes};
+use Source::{Graph, Reads, Rust, TextSearch, Writes};
 
 const META_GRAPH: Source = Reads(include_str!("cypher/meta_graph.cypher"));
 const NOTHING: Source = Rust(Native::Report(|_, _| Vec::new()));
@@ -142,9 +142,9 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::AwaitIndexes),
     ),
     (
-        "db.changes(from = null :: ANY, to = null :: ANY) :: (cursor :: STRING, timestamp :: INTEGER, time :: ANY, operation :: STRING, kind :: STRING, elementId :: STRING, version :: STRING, type :: STRING, start :: STRING, end :: STRING, before :: MAP, after :: MAP)",
+        "db.changes(from = null :: ANY, to = null :: ANY) :: (cursor :: STRING, timestamp :: INTEGER, time :: ANY, operation :: STRING, kind :: STRING, elementId :: STRING, version :: STRING, type :: STRING, start :: STRING, end :: STRING, before :: MAP, after :: MAP, commit :: STRING, user :: STRING)",
         "The [change feed](history.md#the-change-feed), in commit order.",
-        History(HistoryProcedure::Changes),
+        Graph(GraphProcedure::Changes),
     ),
     (
         "db.constraints(types = null :: LIST<STRING>) :: (id :: INTEGER, name :: STRING, type :: STRING, entityType :: STRING, labelsOrTypes :: LIST<STRING>, \
@@ -169,8 +169,8 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.erase(entities :: ANY, options = {} :: MAP) :: (nodes :: INTEGER, relationships :: INTEGER, unknown :: LIST<STRING>, pending :: LIST<STRING>)",
-        "[Erases](history.md#erasure) entities from the graph, its history and all files. Takes `historyOnly` and `wait`.",
-        History(HistoryProcedure::Erase),
+        "[Erases](history.md#erasure) entities from the graph, its history and all files. `{key: …}` names a node by its key. Takes `historyOnly` and `wait`.",
+        Graph(GraphProcedure::Erase),
     ),
     (
         "db.findNodes(labels :: ANY, properties :: MAP) :: (node :: NODE)",
@@ -178,9 +178,9 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::FindNodes),
     ),
     (
-        "db.history(entity :: ANY) :: (timestamp :: INTEGER, time :: ANY, operation :: STRING, version :: STRING, labels :: LIST<STRING>, properties :: MAP)",
+        "db.history(entity :: ANY) :: (timestamp :: INTEGER, time :: ANY, operation :: STRING, version :: STRING, labels :: LIST<STRING>, properties :: MAP, commit :: STRING, user :: STRING)",
         "The retained versions of a node, a relationship or an element id, oldest first.",
-        History(HistoryProcedure::Versions),
+        Graph(GraphProcedure::Versions),
     ),
     (
         "db.index.fulltext.awaitEventuallyConsistentIndexRefresh() :: ()",
@@ -248,27 +248,27 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "db.retention() :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
         "How long [history is kept](history.md#retention).",
-        History(HistoryProcedure::Retention),
+        Graph(GraphProcedure::Retention),
     ),
     (
         "db.retention.hold(name :: STRING, duration :: DURATION, from = null :: ANY) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
         "Keeps the history from a point in time on, by default the present, for some time.",
-        History(HistoryProcedure::Hold),
+        Graph(GraphProcedure::Hold),
     ),
     (
         "db.retention.release(name :: STRING) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
         "Ends a hold.",
-        History(HistoryProcedure::Release),
+        Graph(GraphProcedure::Release),
     ),
     (
         "db.retention.set(period :: DURATION) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
         "Sets the retention. Null keeps history forever.",
-        History(HistoryProcedure::SetRetention),
+        Graph(GraphProcedure::SetRetention),
     ),
     (
         "db.revert(from :: ANY, to = null :: ANY, options = {} :: MAP) :: (operation :: STRING, kind :: STRING, elementId :: STRING, newElementId :: STRING)",
-        "[Undoes](history.md#undo) the changes between two points in time. Takes `dryRun`.",
-        History(HistoryProcedure::Revert),
+        "[Undoes](history.md#undo) a commit, or the changes between two points in time. Takes `dryRun`.",
+        Graph(GraphProcedure::Revert),
     ),
     (
         "db.schema.nodeTypeProperties() :: (nodeType :: STRING, nodeLabels :: LIST<STRING>, propertyName :: STRING, propertyTypes :: LIST<STRING>, mandatory :: BOOLEAN)",
@@ -294,9 +294,19 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Reads("CALL apoc.meta.graph() YIELD nodes, relationships RETURN nodes, relationships"),
     ),
     (
+        "db.settings() :: (name :: STRING, value :: STRING, defaultValue :: STRING)",
+        "The [cluster's settings](operations.md#cluster-settings).",
+        Graph(GraphProcedure::Settings),
+    ),
+    (
+        "db.settings.set(name :: STRING, value :: ANY) :: (name :: STRING, value :: STRING, defaultValue :: STRING)",
+        "Changes one of them. Null restores its default.",
+        Graph(GraphProcedure::SetSetting),
+    ),
+    (
         "db.timestamp() :: (timestamp :: INTEGER, time :: ANY)",
         "The snapshot that the statement reads.",
-        History(HistoryProcedure::Timestamp),
+        Graph(GraphProcedure::Timestamp),
     ),
     (
         "dbms.clientConfig() :: (name :: STRING, description :: STRING, value :: STRING)",
@@ -365,14 +375,16 @@ pub(super) fn built_in() -> impl Iterator<Item = Procedure> {
         let body = match source {
             Rust(native) => Body::Native(native),
             TextSearch(entity) => Body::TextSearch(entity),
-            History(procedure) => Body::History(procedure),
+            Graph(procedure) => Body::Graph(procedure),
             Reads(text) | Writes(text) => Body::cypher(text),
         };
-        Procedure {
-            writes: matches!(source, Writes(_))
-                || matches!(source, History(procedure) if procedure.privilege() > Privilege::Read),
-            ..Procedure::new(signature, description, body).expect("a valid signature")
-        }
+        let effect = match source {
+            Rust(native) => native.effect(),
+            Graph(procedure) => procedure.effect(),
+            TextSearch(_) | Reads(_) => Effect::Read,
+            Writes(_) => Effect::Write,
+        };
+        Procedure { effect, ..Procedure::new(signature, description, body).expect("a valid signature") }
     })
 }
 
@@ -391,7 +403,7 @@ mod tests {
             let statement = statement.unwrap_or_else(|error| panic!("{}: {error}", procedure.name));
             assert_eq!(
                 (statement.is_read_only(), statement.fields().len()),
-                (!procedure.writes, procedure.columns.len()),
+                (!procedure.writes(), procedure.columns.len()),
                 "{}",
                 procedure.name
             );
@@ -401,7 +413,7 @@ mod tests {
     #[test]
     fn the_reference_page_is_current() {
         let mut page = "# Procedures\n\nGenerated from `src/query/src/procedures/registry.rs`. `SHOW PROCEDURES` adds the types. `[x]` is an optional argument.\n\n\
-                        | `CALL` | yields | |\n|---|---|---|\n"
+                        | `CALL` | [effect](transactions.md#effects) | yields | |\n|---|---|---|---|\n"
             .to_owned();
         for procedure in built_in() {
             let optional = |place| if place < procedure.required() { ["", ""] } else { ["[", "]"] };
@@ -411,9 +423,10 @@ mod tests {
                 Vec::from_iter(procedure.columns.iter().map(|(name, _)| format!("`{name}`"))).join(", ");
             writeln!(
                 page,
-                "| `{}({})` | {columns} | {} |",
+                "| `{}({})` | {} | {columns} | {} |",
                 procedure.name,
                 Vec::from_iter(arguments).join(", "),
+                format!("{:?}", procedure.effect).to_lowercase(),
                 procedure.description
             )
             .unwrap();

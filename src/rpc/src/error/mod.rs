@@ -14,7 +14,9 @@ use std::fmt;
 pub use code::{Effect, ErrorCode, ExitStatus, GrpcCode, Retry};
 use kotoba_consensus::placement::{GenesisError, MetaRefusal, NodeId, RingError, manager::PlacementError};
 #[doc(hidden)]
-pub use statement::{CONFLICT, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement, statement_code};
+pub use statement::{
+    CONFLICT, DISKS_FULL, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement, statement_code,
+};
 #[doc(hidden)]
 pub use storage::unless_full;
 

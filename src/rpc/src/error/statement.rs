@@ -10,6 +10,8 @@ pub const UNKNOWN_OUTCOME: &str = "Neo.DatabaseError.Transaction.TransactionComm
 pub const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
 /// The node has no snapshot that is recent enough. Drivers try again, and keep the node in their tables.
 pub const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
+/// The words by which a refusal for full disks is told from others with the code [`UNAVAILABLE`].
+pub const DISKS_FULL: &str = "are full, and take no new data";
 const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
 const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
 /// A snapshot or a cursor is below the horizon.
@@ -45,6 +47,7 @@ pub fn of_statement(code: &str, message: &str) -> ClusterError {
         EXPIRED => ErrorCode::Expired,
         FORBIDDEN => ErrorCode::PermissionDenied,
         USERS_REFUSED => ErrorCode::UsersRefused,
+        UNAVAILABLE if message.contains(DISKS_FULL) => ErrorCode::DiskFull,
         UNAVAILABLE | TOO_STALE => ErrorCode::Unavailable,
         code if code.starts_with("Neo.DatabaseError") && !code.contains(".Schema.") => ErrorCode::Internal,
         _ => ErrorCode::Statement,

@@ -69,7 +69,7 @@ impl Caller {
         };
         let mut header = AsciiMetadataValue::try_from(header).expect("base64 fits into a header");
         header.set_sensitive(true);
-        Signature { authorization: Some(header), secret: None }
+        Signature { authorization: Some(header), secret: None, is_secret_required: false }
     }
 }
 
@@ -78,11 +78,19 @@ impl Caller {
 pub struct Signature {
     authorization: Option<AsciiMetadataValue>,
     secret: Option<AsciiMetadataValue>,
+    is_secret_required: bool,
 }
 
 impl Signature {
     pub fn with_secret(self, secret: Option<&ClusterSecret>) -> Self {
-        Self { secret: secret.map(ClusterSecret::header), ..self }
+        let is_secret_required = secret.is_some_and(ClusterSecret::is_required);
+        Self { secret: secret.map(ClusterSecret::header), is_secret_required, ..self }
+    }
+
+    /// If peers must have the secret: a signature that every node with any secret refuses.
+    pub fn with_wrong_secret(&self) -> Option<Self> {
+        self.is_secret_required
+            .then(|| Self { secret: Some(AsciiMetadataValue::from_static("none")), ..self.clone() })
     }
 }
 

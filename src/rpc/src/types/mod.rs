@@ -11,6 +11,8 @@ mod read_level;
 mod receipt;
 pub mod resources;
 mod role;
+pub mod schema_history;
+pub mod settings;
 mod table;
 
 pub use kotoba_consensus::placement::health::{LinkFault, Sickness};

@@ -9,11 +9,11 @@ use crate::error::{ClusterError, ErrorCode};
 /// The metadata key of the highest feature level that the client reads.
 const LEVEL_KEY: &str = "kdb-backup-level";
 
-/// A request that states this program's level. Released nodes ignore that.
+/// A request that states a level. Released nodes ignore that.
 #[cfg(not(madsim))]
-pub fn request<M>(message: M) -> Request<M> {
+pub fn request<M>(message: M, readable: FeatureLevel) -> Request<M> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert(LEVEL_KEY, FeatureLevel::CURRENT.number().into());
+    request.metadata_mut().insert(LEVEL_KEY, readable.number().into());
     request
 }
 

@@ -23,6 +23,7 @@ use kotoba_node::{
     },
     writes::Session,
 };
+use kotoba_rpc::types::settings::Setting;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, secret::ClusterSecret, tls::Tls},
@@ -69,7 +70,7 @@ struct Settings {
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
-    rebuild_after: Option<Duration>,
+    rebuild_after: Setting<Option<Duration>>,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     bolt: Option<SocketAddr>,
 }
@@ -102,7 +103,7 @@ pub struct KotobaClusterBuilder {
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
-    rebuild_after: Option<Duration>,
+    rebuild_after: Setting<Option<Duration>>,
     bolt: Option<SocketAddr>,
 }
 
@@ -179,7 +180,7 @@ impl KotobaClusterBuilder {
     /// How long a member may be dead or sick before its replicas are rebuilt on the others: at least a second, by default five
     /// minutes. `None` turns that off. The value of the meta group's leader counts, so give all nodes the same.
     pub fn rebuild_after(mut self, delay: Option<Duration>) -> Self {
-        self.rebuild_after = delay;
+        self.rebuild_after = Setting::Node(delay);
         self
     }
 
@@ -203,7 +204,9 @@ impl KotobaClusterBuilder {
             let what = format!("{:?} cannot be a zone: 1 to 128 printable characters", self.zone);
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
-        if let Some(delay) = self.rebuild_after.filter(|delay| *delay < absence::DELAY_MIN) {
+        if let Some(delay) =
+            self.rebuild_after.or_cluster(|| None).filter(|delay| *delay < absence::DELAY_MIN)
+        {
             let what = format!("rebuild_after is {delay:?}: give at least {:?}, or None", absence::DELAY_MIN);
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
@@ -271,7 +274,7 @@ impl KotobaCluster {
             zone: String::new(),
             limits: ResourceLimits::default(),
             max_feature_level: FeatureLevel::CURRENT,
-            rebuild_after: Some(absence::DELAY),
+            rebuild_after: Setting::Cluster,
             bolt: None,
         }
     }

@@ -121,7 +121,7 @@ impl Shared {
         let serving = self.opened(&services).await?;
         let _work = serving.transactions.drain.admit()?;
         let turn = serving.own_session.turn().await?;
-        let write = Write { session: turn.session(), operation, hint: None, extras };
+        let write = Write { user: String::new(), session: turn.session(), operation, hint: None, extras };
         let response = serving.router.execute_write(write).await;
         let change = change_from_wire(response.change());
         Ok((receipt_from_wire(response)?, change))

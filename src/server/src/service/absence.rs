@@ -15,6 +15,7 @@ use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
+    types::settings::Setting,
     wire::errors,
 };
 use tokio::time::sleep_until;
@@ -26,14 +27,16 @@ const TICK: Duration = Duration::from_secs(1);
 
 impl Services {
     /// Marks members that have been missing for `delay`, and clears the marks of those that are back. Never ends.
-    pub(crate) async fn watch_absences(self, delay: Option<Duration>) {
+    pub(crate) async fn watch_absences(self, delay: Setting<Option<Duration>>) {
         let serving = self.opened().await;
         let handle = &serving.router.handle;
-        let mut detector = AbsenceDetector::new(delay);
+        let delay = || delay.or_cluster(|| serving.transactions.settings().rebuild_after());
+        let mut detector = AbsenceDetector::new(delay());
         loop {
             sleep_until(serving.router.peers.next_tick(TICK)).await;
             let meta = handle.meta();
             let seen = serving.observe(&meta);
+            detector.set_delay(delay());
             detector.tick(TICK, &seen);
             if serving.leads_meta()
                 && detector.verdict(&seen).is_some()
@@ -120,11 +123,22 @@ impl Serving {
         let router = &self.router;
         let (meta, failed) = (router.handle.meta(), self.failed_members());
         let seen = self.observe(&meta);
-        if !self.leads_meta() || (failed.is_empty() && seen.absent.is_empty()) {
+        if !self.leads_meta() {
             return Vec::new();
         }
-        let outstanding = router.handle.shared.plan(&meta, &seen.absent).outstanding();
-        let (level, mut warnings) = (router.routing.level(), Vec::new());
+        let plan = router.handle.shared.plan(&meta, &seen.absent);
+        let (steps, too_full) = plan.next_commands_within(&router.handle.shared.disks.capacities());
+        let waiting = too_full.iter().filter(|_| steps.is_empty()).map(|peer| {
+            format!(
+                "replicas wait for room on the disk of node {}; next: enlarge it, or add a node",
+                meta.members[peer].node
+            )
+        });
+        let (level, mut warnings) = (router.routing.level(), Vec::from_iter(waiting));
+        if failed.is_empty() && seen.absent.is_empty() {
+            return warnings;
+        }
+        let outstanding = plan.outstanding();
         for (peer, member) in meta.active() {
             let (node, has_failed) = (&member.node, failed.contains(&peer));
             if seen.absent.contains(&peer) {

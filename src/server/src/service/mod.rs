@@ -261,7 +261,8 @@ impl ClusterService for Services {
         request: Request<v1::ClientRequest>,
     ) -> Result<Response<v1::ClientResponse>, Status> {
         let stopwatch = self.stopwatch(Call::ExecuteOperation)?;
-        let result = self.do_execute(request.into_inner()).await;
+        let user = Permit::user_of(&request);
+        let result = self.do_execute(request.into_inner(), &user).await;
         stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
         answer(result)
     }
@@ -272,7 +273,8 @@ impl ClusterService for Services {
     ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
         let permit = Permit::of(&request);
         answer(
-            self.do_execute_stream(request.into_inner()).map(|answers| self.while_permitted(permit, answers)),
+            self.do_execute_stream(request.into_inner(), permit.login.name())
+                .map(|answers| self.while_permitted(permit, answers)),
         )
     }
 

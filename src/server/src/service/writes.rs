@@ -28,25 +28,31 @@ use super::{Answers, Services, Serving, timing::Stopwatch};
 const ANSWERS_WAITING_MAX: usize = 1024;
 
 impl Services {
-    pub(super) async fn do_execute(&self, request: ClientRequest) -> Result<ClientResponse, ClusterError> {
+    pub(super) async fn do_execute(
+        &self,
+        request: ClientRequest,
+        user: &str,
+    ) -> Result<ClientResponse, ClusterError> {
         let Serving { router, own_session, queue, transactions, .. } = self.serving()?;
         let _work = transactions.drain.admit()?;
         if is_eventual(&request) {
-            return Ok(Box::pin(queue.take(request)).await);
+            return Ok(Box::pin(queue.take(request, user)).await);
         }
         if !request.client_id.is_empty() {
-            return Ok(router.execute(request).await);
+            return Ok(router.execute(request, user).await);
         }
         // A client that does not repeat requests needs no session: it goes under the node's own.
         let turn = own_session.turn().await?;
         let Session { client_id, request_id, acked_below } = turn.session();
-        let prepared = router.prepare(ClientRequest { client_id, request_id, acked_below, ..request })?;
+        let prepared =
+            router.prepare(ClientRequest { client_id, request_id, acked_below, ..request }, user)?;
         Ok(router.execute_prepared(prepared).await)
     }
 
     pub(super) fn do_execute_stream(
         &self,
         requests: Streaming<ClientRequest>,
+        user: String,
     ) -> Result<Answers<ClientResponse>, ClusterError> {
         let serving = self.serving()?;
         let (router, queue) = (Arc::clone(&serving.router), serving.queue.clone());
@@ -56,7 +62,9 @@ impl Services {
         let shared = Arc::clone(&router.handle.shared);
         let pipeline = Pipeline::new(router).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-        kotoba_runtime::spawn(run_stream(shared, pipeline, queue, requests, answers).map(|()| drop(work)));
+        kotoba_runtime::spawn(
+            run_stream(shared, pipeline, queue, user, requests, answers).map(|()| drop(work)),
+        );
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 
@@ -87,6 +95,7 @@ async fn run_stream(
     shared: Arc<Shared>,
     mut pipeline: Pipeline,
     queue: Queue,
+    user: String,
     requests: impl Stream<Item = Result<ClientRequest, Status>>,
     answers: mpsc::Sender<Result<ClientResponse, Status>>,
 ) {
@@ -110,9 +119,9 @@ async fn run_stream(
                     Some(Ok(request)) if is_eventual(&request) => {
                         let stopwatch = Stopwatch::start(&shared, Call::ExecuteStream);
                         let count = |answer: &ClientResponse| stopwatch.stop(Ending::done_if(answer.success));
-                        queued.push(queue.take(request).inspect(count));
+                        queued.push(queue.take(request, &user).inspect(count));
                     }
-                    Some(Ok(request)) => pipeline.submit(request),
+                    Some(Ok(request)) => pipeline.submit(request, &user),
                     None => open = false,
                     Some(Err(status)) => {
                         // Malformed or broken: nothing more can be read from it.

@@ -36,7 +36,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         tie_breaker: false,
         replication: ReplicationConfig::default(),
         membership: MembershipConfig::default(),
-        rebuild_after: None,
+        rebuild_after: kotoba_rpc::types::settings::Setting::Node(None),
         max_feature_level: FeatureLevel::CURRENT,
         bolt: None,
         without_passwords: false,

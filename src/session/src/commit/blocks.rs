@@ -46,12 +46,13 @@ impl Transaction {
         Ok(node)
     }
 
+    /// Without a key, the edge gets a fresh one.
     pub(crate) async fn new_edge(
         &mut self,
         kind: Arc<str>,
-        start: NodeId,
-        end: NodeId,
+        [start, end]: [NodeId; 2],
         properties: Map,
+        key: Option<String>,
     ) -> Result<Arc<Relationship>, ClusterError> {
         let (stored, types) = to_properties(&properties)?;
         check_names(std::iter::once(&kind))?;
@@ -64,7 +65,8 @@ impl Transaction {
             target_generation: lives[1],
             properties: stored,
         };
-        let marks = Marks { edge_key: Some(self.fresh_key().await?), types, ..Marks::default() };
+        let key = if let Some(key) = key { key } else { self.fresh_key().await? };
+        let marks = Marks { edge_key: Some(key), types, ..Marks::default() };
         let block = encoded(block.encode_with(&marks))?;
         let id = RelationshipId(*Cid::of(&block).digest());
         let edge = Arc::new(Relationship { id, kind, start, end, properties });
@@ -182,8 +184,11 @@ impl Transaction {
         now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>,
     ) -> Result<Option<Write>, ClusterError> {
         let version = |base: Base, now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>| {
-            let (properties, types) =
+            let (mut properties, types) =
                 now.map_or_else(|| Ok(Default::default()), |(now, _)| to_properties(now))?;
+            for name in self.write_set.nulls(identity.digest()).iter().filter(|_| now.is_some()) {
+                properties.entry(name.clone()).or_insert(kotoba_graph::Value::Null);
+            }
             let labels = now.and_then(|(_, labels)| labels).cloned().unwrap_or_default();
             let block = VersionBlock {
                 identity,

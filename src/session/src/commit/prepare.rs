@@ -1,6 +1,11 @@
 //! Checks and encodes a transaction's write set, and chooses how to commit it.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use kotoba_base::{level::FeatureLevel, limits::TRANSACTION_BYTES_MAX};
 use kotoba_consensus::placement::PartitionId;
@@ -9,13 +14,17 @@ use kotoba_query::{Error, Failure, Monitor as _};
 use kotoba_rpc::error::{ClusterError, ErrorCode, of_statement};
 use kotoba_txn::{Plan, Timestamp, WriteScope};
 
-use super::two_phase::TwoPhaseCommit;
+use super::{proposal::Committer, two_phase::TwoPhaseCommit};
 use crate::{
     Transaction, TransactionManager,
+    effects::DeferredChange,
     read::read_set::Reads,
     statement::graph::failure,
     supervision::reservation::{Purpose, Reservation},
 };
+
+/// A commit in one log entry lands at its partition's clock. That may be this much behind, so that its time is right to 100 ms.
+const TIMESTAMP_AGE_MAX: Duration = Duration::from_millis(80);
 
 /// Why a transaction did not commit.
 #[derive(Debug)]
@@ -76,12 +85,17 @@ impl Transaction {
     /// [`ClusterError`] for others.
     pub(crate) async fn commit(mut self) -> Result<(), CommitError> {
         let activity = Arc::clone(&self.activity);
-        let Some(prepared) = activity.within(pin!(self.prepare())).await? else { return Ok(()) };
+        let prepared = activity.within(pin!(self.prepare())).await?;
+        let deferred = self.take_deferred();
+        if prepared.is_none() && deferred.is_empty() {
+            return Ok(());
+        }
         // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
         let _work = self.manager.drain.guard();
         activity.begin_commit()?;
-        let (manager, writes) = (Arc::clone(&self.manager), prepared.writes.values().map(Vec::len).sum());
-        let committed = self.commit_writes(prepared.writes, prepared.terms).await;
+        let writes = prepared.iter().flat_map(|prepared| prepared.writes.values()).map(Vec::len).sum();
+        let manager = Arc::clone(&self.manager);
+        let committed = self.commit_prepared(prepared, &deferred).await;
         if committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict) {
             activity.reopen();
         }
@@ -92,8 +106,21 @@ impl Transaction {
 
     /// Commits one batch of a statement, which can still be aborted.
     pub(crate) async fn commit_as_batch(mut self) -> Result<(), CommitError> {
-        let Some(prepared) = self.prepare().await? else { return Ok(()) };
-        Ok(self.commit_writes(prepared.writes, prepared.terms).await?)
+        let (prepared, deferred) = (self.prepare().await?, self.take_deferred());
+        Ok(self.commit_prepared(prepared, &deferred).await?)
+    }
+
+    async fn commit_prepared(
+        self,
+        prepared: Option<Prepared>,
+        deferred: &[DeferredChange],
+    ) -> Result<(), ClusterError> {
+        let (manager, has_writes) = (Arc::clone(&self.manager), prepared.is_some());
+        if let Some(prepared) = prepared {
+            let user = self.activity.client.login.name();
+            self.commit_writes(prepared.writes, prepared.terms, user).await?;
+        }
+        if deferred.is_empty() { Ok(()) } else { Box::pin(manager.make_deferred(deferred, has_writes)).await }
     }
 
     /// The part of a commit that has no effect yet. `None`: there is nothing to write.
@@ -125,10 +152,12 @@ impl Transaction {
         mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
         terms: CommitHeader,
+        user: String,
     ) -> Result<(), ClusterError> {
         if writes.is_empty() {
             return Ok(());
         }
+        writes.keys().try_for_each(|partition| self.manager.router.handle.shared.check_room(*partition))?;
         let can_stage = self.manager.can_stage();
         for (partition, writes) in writes.iter().filter(|_| !can_stage) {
             let bytes: usize = writes.iter().map(Write::size).sum();
@@ -155,7 +184,18 @@ impl Transaction {
             reads: PartitionId::of_group(primary).and_then(|primary| self.reads.within(primary, &properties)),
             writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
         };
-        if let Some(timestamp) = self.commit_on_single_node(&plan, &terms, changes).await? {
+        let mut committer = Committer::default();
+        if self.manager.has_commit_ids() {
+            let is_one_entry = plan.writes.len() == 1 && (plan.reads.is_some() || self.manager.is_alone());
+            let is_late = is_one_entry && self.began.elapsed() > TIMESTAMP_AGE_MAX;
+            let known = if is_late {
+                Box::pin(self.manager.recent_timestamp(TIMESTAMP_AGE_MAX)).await
+            } else {
+                Timestamp::ZERO
+            };
+            committer = Committer { user, known, is_batch: terms.operations.len() > 1 };
+        }
+        if let Some(timestamp) = self.commit_on_single_node(&plan, &terms, &committer, changes).await? {
             self.on_committed(timestamp);
             return Ok(());
         }
@@ -167,6 +207,7 @@ impl Transaction {
             manager,
             activity: Arc::downgrade(&self.activity),
             terms,
+            committer,
             changes,
             reads: Arc::clone(&reads),
             properties,
@@ -182,6 +223,7 @@ impl Transaction {
 
     fn on_committed(&self, timestamp: Timestamp) {
         self.manager.router.handle.shared.learn_timestamp(timestamp);
+        self.activity.committed.store(timestamp.0, Ordering::Relaxed);
         self.activity.contention.release();
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use kotoba_graph::commit::Preamble;
 use kotoba_graph::{
     GraphError, RequestId,
     transaction::{Entry, entry_bytes, parse_answer},
@@ -162,4 +164,18 @@ fn refused(error: &GraphError, partition: PartitionId) -> ClusterError {
         _ => ErrorCode::UnknownOutcome,
     };
     ClusterError::new(code, format!("partition {} refused a step of a transaction: {error}", partition.0))
+}
+
+/// The [`Preamble`] of a commit's entries.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Committer {
+    pub(crate) user: String,
+    pub(crate) known: kotoba_txn::Timestamp,
+    pub(crate) is_batch: bool,
+}
+
+impl Committer {
+    pub(crate) fn before(&self, entry: Bytes) -> Bytes {
+        Preamble { user: &self.user, known: self.known, is_batch: self.is_batch }.before(entry)
+    }
 }

@@ -13,7 +13,7 @@ use kotoba_runtime::left;
 use kotoba_txn::{Entry, Outcome, Plan, SingleNodeCommit, Timestamp, WriteScope};
 use tokio::time::timeout;
 
-use super::proposal::in_session;
+use super::proposal::{Committer, in_session};
 use crate::Transaction;
 
 impl Transaction {
@@ -22,6 +22,7 @@ impl Transaction {
         &self,
         plan: &Plan<Write, Seen>,
         terms: &CommitHeader,
+        committer: &Committer,
         changes: WriteScope,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let (manager, handle) = (&self.manager, &self.manager.router.handle);
@@ -47,7 +48,7 @@ impl Transaction {
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
         let read = self.reads.keys.partitions().collect();
-        let entry = terms.before(entry);
+        let entry = committer.before(terms.before(entry));
         probe::trace(Event::Proposed { attempt: plan.attempt, entry: &entry });
         let entering = Step::OnePhaseCommit
             .run(plan.primary, handle.enter(plan.primary, entry, changes, Some((single_node, read))));

@@ -1,6 +1,6 @@
 //! Runs the transaction hooks of single operations, and commits the single writes that a constraint covers.
 //!
-//! The writes that wait for one partition form one transaction with that primary, whose commit records their outcomes.
+//! The writes of one user that wait for one partition form one transaction with that primary, whose commit records their outcomes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -46,7 +46,7 @@ pub(crate) async fn run(
 ) {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let (mut arrived, mut running) = (Vec::new(), 0);
-    let mut waiting: VecDeque<(PartitionId, Vec<Waiting>)> = VecDeque::new();
+    let mut waiting: VecDeque<((PartitionId, String), Vec<Waiting>)> = VecDeque::new();
     loop {
         tokio::select! {
             biased;
@@ -56,8 +56,8 @@ pub(crate) async fn run(
         let Some(transactions) = transactions.upgrade() else { return };
         let (mut allocating, mut refreshing) = (Vec::new(), Vec::new());
         for (hook, reply) in arrived.drain(..) {
-            let (partition, bytes) = match hook {
-                TransactionHook::Commit(partition, bytes) => (partition, bytes),
+            let (group, bytes) = match hook {
+                TransactionHook::Commit(partition, user, bytes) => ((partition, user), bytes),
                 TransactionHook::LearnTimestamp => {
                     allocating.push(reply);
                     continue;
@@ -84,18 +84,18 @@ pub(crate) async fn run(
                         batch.iter().map(|other| &other.deferred.block[..]).chain([&deferred.block[..]]),
                     )
             };
-            match waiting.iter_mut().find(|(of, batch)| *of == partition && has_room(batch)) {
+            match waiting.iter_mut().find(|(of, batch)| *of == group && has_room(batch)) {
                 Some((_, batch)) => batch.push(Waiting { deferred, edge, reply }),
-                None => waiting.push_back((partition, vec![Waiting { deferred, edge, reply }])),
+                None => waiting.push_back((group, vec![Waiting { deferred, edge, reply }])),
             }
         }
         while running < bound!(AT_ONCE)
-            && let Some((partition, batch)) = waiting.pop_front()
+            && let Some(((partition, user), batch)) = waiting.pop_front()
         {
             running += 1;
             let (transactions, ended) = (Arc::clone(&transactions), ended.clone());
             kotoba_runtime::spawn(async move {
-                transactions.answer_batch(partition, batch).await;
+                transactions.answer_batch(partition, &user, batch).await;
                 let _ = ended.send(());
             });
         }
@@ -126,10 +126,10 @@ fn tell(replies: impl IntoIterator<Item = Reply>, done: &Result<(), ClusterError
 
 impl TransactionManager {
     /// A memory error rejects a queued write for good, so a write gets one only if it fails alone, on a node with memory to spare.
-    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, batch: Vec<Waiting>) {
+    async fn answer_batch(self: &Arc<Self>, partition: PartitionId, user: &str, batch: Vec<Waiting>) {
         let mut batches = vec![batch];
         while let Some(mut batch) = batches.pop() {
-            let mut done = self.carry_out(partition, &mut batch).await;
+            let mut done = self.carry_out(partition, user, &mut batch).await;
             if let Err(error) = &done
                 && error.code() == ErrorCode::TooLarge
             {
@@ -148,6 +148,7 @@ impl TransactionManager {
     async fn carry_out(
         self: &Arc<Self>,
         partition: PartitionId,
+        user: &str,
         batch: &mut Vec<Waiting>,
     ) -> Result<(), ClusterError> {
         batch.retain(|waiting| !waiting.reply.is_closed());
@@ -176,7 +177,7 @@ impl TransactionManager {
         }
         transaction.make_deferred_reads().await?;
         let terms = CommitHeader { version: catalogue.version, operations };
-        transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms).await
+        transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms, user.to_owned()).await
     }
 }
 

@@ -26,7 +26,10 @@ use kotoba_txn::{
 };
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{cleanup_schedule::Commit, proposal::in_session};
+use super::{
+    cleanup_schedule::Commit,
+    proposal::{Committer, in_session},
+};
 use crate::{
     TransactionManager, conflict,
     locks::resolver::{lock_timeout, partition_of},
@@ -48,6 +51,7 @@ pub(crate) struct TwoPhaseCommit {
     /// Weak: the transaction and its advisory lock end with their client, not with the cleanup.
     pub(crate) activity: Weak<Activity>,
     pub(crate) terms: CommitHeader,
+    pub(crate) committer: Committer,
     pub(crate) changes: WriteScope,
     pub(crate) reads: Arc<Reads>,
     pub(crate) properties: PropertySet,
@@ -118,8 +122,10 @@ impl TwoPhaseCommit {
                         in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
                     }
                     Output::AllocateTimestamp => {
-                        let allocating = Step::CommitTimestamp
-                            .run(GroupId::META, self.manager.allocate_timestamp(self.manager.deadline()));
+                        let allocating = Step::CommitTimestamp.run(
+                            GroupId::META,
+                            self.manager.allocate_commit_timestamp(self.manager.deadline()),
+                        );
                         in_flight.push(async { allocating.await.map(Completion::Timestamp) }.boxed());
                     }
                     Output::Validate(at) => {
@@ -222,19 +228,20 @@ impl TwoPhaseCommit {
             Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => self.terms.clone(),
             _ => CommitHeader { version: self.terms.version, operations: Vec::new() },
         };
-        let is_slow_to_encode = match &entry {
+        let (committer, is_slow_to_encode) = match &entry {
             Entry::Lock { writes, .. }
             | Entry::Stage { writes, .. }
             | Entry::Transact { writes, .. }
             | Entry::OnePhase { writes, .. } => {
-                writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES
+                (self.committer.clone(), writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES)
             }
-            _ => false,
+            _ => (Committer::default(), false),
         };
         let (session, step) = (turn.session(), Step::of(&entry));
         let is_renewal = matches!(entry, Entry::Renew { .. });
-        let bytes =
-            manager.step(is_slow_to_encode, move || terms.before(in_session(&session, &entry))).await?;
+        let bytes = manager
+            .step(is_slow_to_encode, move || committer.before(terms.before(in_session(&session, &entry))))
+            .await?;
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }

@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::hashed::{Fixed, HashMap};
 use kotoba_graph::{
+    BlockContents,
     mvcc::{Found, Identity},
     numeric_id,
 };
@@ -69,6 +70,8 @@ pub(crate) struct WriteSet {
     by_numeric_id: Option<HashMap<i64, Identity>>,
     bases: HashMap<Identity, Base>,
     bases_max: usize,
+    /// The stored nulls of bases. Statements do not see them, and the next version keeps them.
+    nulls: HashMap<Identity, Vec<String>>,
     /// The source and label of each edge that was read.
     places: HashMap<Identity, (Identity, Arc<str>)>,
     memory: Share,
@@ -104,6 +107,7 @@ impl WriteSet {
             by_label: BTreeMap::new(),
             by_numeric_id: None,
             bases: HashMap::default(),
+            nulls: HashMap::default(),
             places: HashMap::default(),
             memory: Share::new(pool, "a transaction", bytes_max),
             grown: 0,
@@ -186,11 +190,14 @@ impl WriteSet {
     /// Drops all bases, because the transaction has moved to another snapshot.
     pub(crate) fn forget_bases(&mut self) {
         self.bases.clear();
+        self.nulls.clear();
     }
 
     /// Keeps a base version that a change needs.
     pub(crate) fn rest_on(&mut self, found: &Found) {
-        self.bases.insert(found.identity, found.into());
+        if self.bases.insert(found.identity, found.into()).is_none() {
+            self.restore_nulls(found.identity, &found.block);
+        }
         if let Some(edge) = &found.edge {
             let place = (edge.source, Arc::from(edge.label.as_str()));
             if let Some(changed) = self.edges.get_mut(&found.identity) {
@@ -198,6 +205,20 @@ impl WriteSet {
             }
             self.places.insert(found.identity, place);
         }
+    }
+
+    /// Gives an entity's next version the stored nulls of a block.
+    pub(crate) fn restore_nulls(&mut self, identity: Identity, block: &[u8]) {
+        let names = BlockContents::null_names(block).unwrap_or_default();
+        if !names.is_empty() {
+            self.nulls.insert(identity, names.into_iter().map(str::to_owned).collect());
+        } else if !self.nulls.is_empty() {
+            self.nulls.remove(&identity);
+        }
+    }
+
+    pub(crate) fn nulls(&self, identity: &Identity) -> &[String] {
+        self.nulls.get(identity).map_or(&[], Vec::as_slice)
     }
 
     /// Notes where an edge is stored, so that the commit does not look for it in all partitions.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kotoba_consensus::raft::GroupMap;
 use kotoba_node::probe::{self, Event};
-use kotoba_query::{Error, Map, Statement};
+use kotoba_query::{Effect, Error, Map, Statement};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Footprint, PropertySet};
 
@@ -33,8 +33,8 @@ impl Transaction {
             !statement.is_read_only() || hot.0.values().any(|is_read_for_update| *is_read_for_update);
         if !may_queue
             || self.is_read_only()
-            || statement.terminates()
-            || statement.changes_users()
+            || self.is_pinned
+            || statement.effect() == Effect::Irreversible
             || self.activity.contention.has_lock()
         {
             return Ok(None);
@@ -70,6 +70,7 @@ impl Transaction {
         }
         self.write_set.set_savepoint();
         self.reads.roll_back_to(reads);
+        self.is_pinned = false;
         self.manager.lock(&activity, self.attempt, footprint.clone(), false).await;
         self.refresh_snapshot(footprint).await.map_err(failure)?;
         Ok(None)

@@ -1,113 +1,228 @@
-//! Erases entities in all partitions, and waits until the nodes have rewritten their files. Every step may be repeated.
+//! `db.erase`: erases entities in all partitions.
+//!
+//! Its statement runs twice at one snapshot. The *rehearsal* only collects the calls, so a statement that fails has erased nothing,
+//! and what is erased is fixed. The first call of the second run erases all of that, once. Every step of an erasure may be repeated.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak, atomic::Ordering},
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use futures_util::future::join_all;
-use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use futures_util::future::try_join_all;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{
     Cid,
     history::HistoryEntry,
     mvcc::{Found, HistoryQuery, Identity, ReadOp},
     transaction::RowKey,
 };
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_query::{Error, Failure, Map, Statement, Value, excerpt};
+use kotoba_rpc::error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME};
+use kotoba_runtime::Step;
 use kotoba_txn::{Outcome, Timestamp};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use super::{
+    feed::{element_id, text},
+    refusal,
+};
 use crate::{
-    Transaction, TransactionManager,
-    calls::{Call, Reply},
+    Scope, Transaction, TransactionManager,
     read::requests::{NAMED_MAX, PartitionRead},
-    supervision::activity::{Abort, Activity},
+    statement::{autocommit::context, options::BeginOptions, results::Buffer},
+    supervision::{
+        activity::Activity,
+        reservation::{Reservation, cluster_error},
+    },
 };
 
-/// Entities that one log entry erases, and nodes whose edges are looked up at a time.
+/// Entities that one log entry erases.
 const PLACES_PER_ENTRY: usize = 128;
+/// Nodes whose edges are looked up at a time: below feature level 10 each is a request to every partition.
 const NODES_AT_ONCE: usize = 8;
-/// How often the members are asked whether they are done, and how long one is waited for that does not answer.
-const POLL: Duration = Duration::from_millis(100);
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// How often a long erasure tells the meta group that it goes on.
+const RENEWAL: Duration = Duration::from_secs(20);
+/// Entities that a message names.
+const NAMED_IN_MESSAGE: usize = 5;
+/// The memory of an entity that waits for its erasure.
+const ENTITY_BYTES: usize = 256;
 
-/// What an erasure has found.
-#[derive(Debug, Default)]
-pub(super) struct Erased {
-    pub(super) nodes: usize,
-    pub(super) edges: usize,
-    /// Identities that no partition has.
-    pub(super) unknown: BTreeSet<Identity>,
+/// An entity, as a call names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    Identity(Identity),
+    /// The key of a node.
+    Key(Arc<str>),
 }
 
-/// Transactions that may still read erased data, each with its version of the projection.
-#[derive(Debug)]
-pub struct ProjectionReaders(Vec<(Weak<Activity>, u64)>);
+/// The arguments of a call.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Request {
+    pub(super) targets: BTreeSet<Target>,
+    pub(super) keeps_current: bool,
+}
 
-impl ProjectionReaders {
-    /// Whether all have let go of their versions. With `aborts`, the others are aborted.
-    pub fn have_ended(&self, aborts: bool) -> bool {
-        let mut left = self.0.iter().filter_map(|(activity, version)| {
-            activity.upgrade().filter(|activity| {
-                activity.projection_version.load(Ordering::Relaxed) == *version
-                    && !activity.is_erasing.load(Ordering::Relaxed)
-            })
-        });
-        if aborts {
-            left.by_ref().for_each(|activity| _ = activity.terminate(Abort::Erased));
-        }
-        left.next().is_none()
+/// What a call has found.
+#[derive(Debug, Default)]
+struct Survey {
+    entities: BTreeSet<Identity>,
+    nodes: usize,
+    edges: usize,
+    unknown: Vec<Value>,
+}
+
+/// The calls of a statement.
+#[derive(Debug)]
+pub(crate) struct Erasure {
+    stage: Stage,
+    calls: BTreeMap<Request, Survey>,
+    wait: Duration,
+    memory: Reservation,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Rehearsal,
+    Due,
+    /// With the nodes whose files may still have the data.
+    Done(Vec<String>),
+}
+
+impl Erasure {
+    fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
+        let calls = self.calls.iter().filter(|(request, _)| request.keeps_current == keeps_current);
+        calls.flat_map(|(_, survey)| &survey.entities).copied().collect()
     }
+}
+
+fn listed(entities: &BTreeSet<Identity>) -> String {
+    let named = entities.iter().take(NAMED_IN_MESSAGE).map(|entity| Cid::from_digest(*entity).to_string());
+    Vec::from_iter(named.chain((entities.len() > NAMED_IN_MESSAGE).then(|| "…".to_owned()))).join(", ")
 }
 
 impl TransactionManager {
-    /// Erases entities, and unless their current versions stay, the edges of the nodes among them.
-    pub(super) async fn erase(
+    /// Runs an auto-commit statement that calls `db.erase`.
+    pub(crate) async fn run_erasing(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        entities: BTreeSet<Identity>,
-        keeps_current: bool,
-    ) -> Result<Erased, ClusterError> {
-        activity.is_erasing.store(true, Ordering::Relaxed);
-        let (mut erased, mut edges) =
-            (Erased { unknown: entities.clone(), ..Erased::default() }, BTreeSet::new());
-        for named in Vec::from_iter(entities).chunks(bound!(NAMED_MAX)) {
-            let mut reader = self.fresh_reader(activity).await?;
-            let [nodes, own_edges] =
-                [ReadOp::Nodes, ReadOp::Edges].map(|read| reader.everywhere(read(named.to_vec())));
-            let found = reader.read_to_end([nodes, own_edges].concat()).await?;
-            self.erase_found(activity, &found, keeps_current).await?;
-            found.iter().for_each(|entity| _ = erased.unknown.remove(&entity.identity));
-            edges.extend(found.iter().filter(|entity| entity.edge.is_some()).map(|edge| edge.identity));
-            let nodes = Vec::from_iter(found.iter().filter(|entity| entity.edge.is_none()));
-            erased.nodes += nodes.len();
-            // This reader resolves every earlier lock. A later transaction that has read one of the nodes fails its validation.
-            let mut reader = self.fresh_reader(activity).await?;
-            for nodes in nodes.chunks(NODES_AT_ONCE).filter(|_| !keeps_current) {
-                let reads = nodes
-                    .iter()
-                    .flat_map(|node| reader.everywhere(ReadOp::History(HistoryQuery::Edges(node.identity))));
-                let mut incident = reader.read_to_end(reads.collect()).await?;
-                incident.retain(|edge| edges.insert(edge.identity));
-                self.erase_found(activity, &incident, false).await?;
+        terms: BeginOptions,
+        statement: &Statement,
+        parameters: Map,
+    ) -> Result<Buffer, Error> {
+        activity.checkpoint(Step::Irreversible)?;
+        let (mut transaction, context) = (self.begin_on(activity, terms, None).await?, context(activity)?);
+        transaction.scope = Scope::Autocommit;
+        transaction.only_reads();
+        transaction.attach_projection(statement).await?;
+        let memory = transaction.page_memory();
+        transaction.effects().erasure =
+            Some(Erasure { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory });
+        let run = async |transaction: Transaction| {
+            let cursor = statement.run(transaction, parameters.clone(), context.clone()).await?;
+            Buffer::fill(cursor, activity).await
+        };
+        let (_, mut transaction) = activity.within(pin!(run(transaction))).await?;
+        transaction.effects().deferred.clear();
+        let erasure = transaction.effects().erasure.as_mut().expect("it was set above");
+        erasure.stage = Stage::Due;
+        let named = listed(&(&erasure.entities(false) | &erasure.entities(true)));
+        let finishing = async {
+            let (buffer, transaction) = activity.within(pin!(run(transaction))).await?;
+            transaction.commit().await?;
+            Ok(buffer)
+        };
+        finishing.await.map_err(|error: Error| {
+            // A client that ran the statement again might erase other entities.
+            let message =
+                format!("The erasure has begun: to complete it, erase {named} again. {}", error.message);
+            if activity.is_erasing.load(Ordering::Relaxed) {
+                Failure { code: UNKNOWN_OUTCOME, message }.into()
+            } else {
+                error
             }
-        }
-        erased.edges = edges.len();
-        // An unknown entity may be a collected edge, which stays in the files until they are rewritten.
-        if erased.nodes + erased.edges > 0 || self.retention()?.horizon() > Timestamp::ZERO {
-            // The timestamp is issued after the entries were applied.
-            self.change_retention(|retention, now| {
-                retention.erased = retention.erased.max(now);
-                Ok(())
-            })
-            .await?;
-        }
-        Ok(erased)
+        })
     }
 
-    async fn fresh_reader(self: &Arc<Self>, activity: &Arc<Activity>) -> Result<Transaction, ClusterError> {
+    pub(super) async fn fresh_reader(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+    ) -> Result<Transaction, ClusterError> {
         Ok(self.reader_at(activity, self.allocate_timestamp(self.deadline()).await?))
+    }
+
+    /// Erases all that a statement has asked for, and has the nodes rewrite their files.
+    async fn erase(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        erasure: &Erasure,
+    ) -> Result<(), ClusterError> {
+        let (mut marks, mut marked_at) = (Vec::new(), None::<Instant>);
+        for keeps_current in [false, true] {
+            for entities in Vec::from_iter(erasure.entities(keeps_current)).chunks(bound!(NAMED_MAX)) {
+                if marked_at.is_none_or(|at| at.elapsed() >= RENEWAL) {
+                    marked_at = Some(Instant::now());
+                    marks.push(self.mark_erasing(&marks).await?);
+                }
+                activity.is_erasing.store(true, Ordering::Relaxed);
+                self.erase_entities(activity, entities, keeps_current).await?;
+            }
+        }
+        // An unknown entity may have been collected, and stays in the files until they are rewritten.
+        if marks.is_empty() && self.retention()?.horizon() == Timestamp::ZERO {
+            return Ok(());
+        }
+        // The timestamp is issued after the entries were applied.
+        self.change_retention(|retention, now| {
+            retention.erased = retention.erased.max(now);
+            retention.erasing.retain(|mark| !marks.contains(mark));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Has the files rewritten even if this node dies. Returns the mark that replaces the earlier ones.
+    async fn mark_erasing(&self, earlier: &[Timestamp]) -> Result<Timestamp, ClusterError> {
+        let mark = self.allocate_commit_timestamp(self.deadline()).await?;
+        let marking = self.change_retention(|retention, _| {
+            retention.erasing.retain(|mark| !earlier.contains(mark));
+            retention.erasing.push(mark);
+            Ok(())
+        });
+        marking.await.map(|()| mark)
+    }
+
+    /// A node goes after its edges, so that whoever retries after a failure still finds it.
+    async fn erase_entities(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        entities: &[Identity],
+        keeps_current: bool,
+    ) -> Result<(), ClusterError> {
+        let mut reader = self.fresh_reader(activity).await?;
+        let (nodes, edges) = reader.stored_entities(entities).await?;
+        let edges = reader.incarnations(edges).await?.concat();
+        if keeps_current {
+            // An edge that has lost an endpoint has no current version to keep.
+            let named = edges.iter().map(|edge| (edge.identity, edge.edge.as_ref().map(|ends| ends.source)));
+            let live =
+                BTreeSet::from_iter(reader.edges(named.collect()).await?.iter().map(|edge| edge.identity));
+            let (kept, lost): (Vec<_>, _) =
+                edges.into_iter().partition(|edge| edge.deleted || live.contains(&edge.identity));
+            self.erase_found(activity, &lost, false).await?;
+            return self.erase_found(activity, &[nodes, kept].concat(), true).await;
+        }
+        let edges = [edges, reader.stored_edges_of(&nodes).await?].concat();
+        self.erase_found(activity, &edges, false).await?;
+        self.erase_found(activity, &nodes, false).await?;
+        // This reader resolves every earlier lock. A later transaction that has read one of the nodes fails its validation.
+        let mut later = self.fresh_reader(activity).await?.stored_edges_of(&nodes).await?;
+        // An edge that was created again has another generation.
+        let erased = BTreeSet::from_iter(edges.iter().map(|edge| (edge.identity, edge.generation)));
+        later.retain(|edge| !erased.contains(&(edge.identity, edge.generation)));
+        self.erase_found(activity, &later, false).await
     }
 
     async fn erase_found(
@@ -116,23 +231,18 @@ impl TransactionManager {
         found: &[Found],
         keeps_current: bool,
     ) -> Result<(), ClusterError> {
-        let mut places = BTreeMap::<PartitionId, Vec<RowKey>>::new();
+        let mut places = BTreeMap::<PartitionId, BTreeSet<RowKey>>::new();
         for entity in found {
-            let identity = Cid::from_digest(entity.identity);
-            let source = entity.edge.as_ref().map_or(identity, |edge| Cid::from_digest(edge.source));
-            let place = entity
-                .edge
-                .as_ref()
-                .map_or_else(|| RowKey::node(identity), |edge| RowKey::edge(source, &edge.label, identity));
-            places.entry(self.partition_of_node(&source)).or_default().push(place);
+            let node = entity.edge.as_ref().map_or(entity.identity, |edge| edge.source);
+            places.entry(self.partition_of_node(&Cid::from_digest(node))).or_default().insert(entity.place());
         }
-        let erasing = places.iter().map(|(partition, places)| async move {
-            for places in places.chunks(bound!(PLACES_PER_ENTRY)) {
-                self.erase_places(activity, *partition, places, keeps_current).await?;
+        let erasing = places.into_iter().map(|(partition, places)| async move {
+            for places in Vec::from_iter(places).chunks(bound!(PLACES_PER_ENTRY)) {
+                self.erase_places(activity, partition, places, keeps_current).await?;
             }
             Ok(())
         });
-        join_all(erasing).await.into_iter().collect()
+        try_join_all(Vec::from_iter(erasing)).await.map(drop)
     }
 
     async fn erase_places(
@@ -156,48 +266,106 @@ impl TransactionManager {
         let what = "the erasure is incomplete: transactions keep locking one of the entities";
         Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
     }
+}
 
-    /// Waits until all members have removed erased data from their files. Returns those that have not.
-    pub(super) async fn await_scrubbed(&self, wait: Duration) -> Result<Vec<String>, ClusterError> {
-        let (erased, began, meta) = (self.retention()?.erased, Instant::now(), self.router.handle.meta());
-        let waiting = meta.active().map(|(peer, member)| async move {
-            let mut heard = began;
-            loop {
-                match self.scrubbed_at(peer).await {
-                    Some(scrubbed) if scrubbed >= erased => return None,
-                    Some(_) => heard = Instant::now(),
-                    None => {}
-                }
-                if began.elapsed() >= wait || heard.elapsed() >= SILENCE_MAX {
-                    return Some(member.node.0.clone());
-                }
-                sleep(POLL).await;
-            }
-        });
-        Ok(join_all(Vec::from_iter(waiting)).await.into_iter().flatten().collect())
-    }
-
-    /// The transactions that hold a projection now.
-    pub fn projection_readers(&self) -> ProjectionReaders {
-        let reader = |(_, activity): (u64, Arc<Activity>)| {
-            let version = activity.projection_version.load(Ordering::Relaxed);
-            (version > 0).then(|| (Arc::downgrade(&activity), version))
+impl Transaction {
+    /// The row of a call.
+    pub(super) async fn erase(
+        &mut self,
+        request: Request,
+        wait: Duration,
+    ) -> Result<Vec<Value>, ClusterError> {
+        let outside = || {
+            refusal("db.erase cannot be rolled back: run it as a statement of its own, outside a transaction")
         };
-        ProjectionReaders(self.registry.all().filter_map(reader).collect())
+        let mut erasure = self.effects().erasure.take().ok_or_else(outside)?;
+        let manager = Arc::clone(&self.manager);
+        let survey = match (erasure.calls.remove(&request), &erasure.stage) {
+            (Some(survey), _) => survey,
+            (None, Stage::Rehearsal) => {
+                erasure.memory.add(ENTITY_BYTES * (1 + request.targets.len())).map_err(cluster_error)?;
+                manager.fresh_reader(&self.activity).await?.survey(&request).await?
+            }
+            (None, _) => {
+                return Err(refusal("the arguments of db.erase have changed while its statement ran"));
+            }
+        };
+        let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
+        let mut row =
+            vec![count(survey.nodes), count(survey.edges), Value::List(Arc::new(survey.unknown.clone()))];
+        erasure.calls.insert(request, survey);
+        erasure.wait = erasure.wait.max(wait);
+        if matches!(erasure.stage, Stage::Due) {
+            manager.erase(&self.activity, &erasure).await?;
+            erasure.stage = Stage::Done(manager.await_scrubbed(erasure.wait).await?);
+        }
+        let pending = if let Stage::Done(pending) = &erasure.stage { &pending[..] } else { &[] };
+        row.push(Value::List(Arc::new(pending.iter().map(|node| text(node)).collect())));
+        self.effects().erasure = Some(erasure);
+        Ok(row)
     }
 
-    /// The last erasure that this node has removed from its files.
-    pub fn scrubbed(&self) -> Timestamp {
-        Timestamp(self.router.handle.shared.scrubbed.load(Ordering::Acquire))
+    async fn survey(&mut self, request: &Request) -> Result<Survey, ClusterError> {
+        let (mut survey, mut named, mut edges) = (Survey::default(), BTreeSet::new(), BTreeSet::new());
+        for target in &request.targets {
+            match target {
+                Target::Identity(identity) => _ = named.insert(*identity),
+                Target::Key(key) => match self.node_with_key(key).await? {
+                    Some(identity) => _ = named.insert(identity),
+                    None => survey.unknown.push(text(key)),
+                },
+            }
+        }
+        for entities in Vec::from_iter(named.iter().copied()).chunks(bound!(NAMED_MAX)) {
+            let (nodes, own_edges) = self.stored_entities(entities).await?;
+            let incident =
+                if request.keeps_current { Vec::new() } else { self.stored_edges_of(&nodes).await? };
+            edges.extend(own_edges.iter().chain(&incident).map(|edge| edge.identity));
+            survey.entities.extend(nodes.iter().chain(&own_edges).map(|entity| entity.identity));
+            survey.nodes += nodes.len();
+        }
+        survey.edges = edges.len();
+        survey.unknown.extend(named.difference(&survey.entities).copied().map(element_id));
+        Ok(survey)
     }
 
-    async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {
-        if peer == self.peer() {
-            return Some(self.scrubbed());
+    /// Nodes of different kinds may share a key, so it must name only one.
+    async fn node_with_key(&mut self, key: &str) -> Result<Option<Identity>, ClusterError> {
+        self.manager.await_level(FeatureLevel::COMMIT_IDS, self.manager.deadline()).await?;
+        let found =
+            self.read_to_end(self.everywhere(ReadOp::History(HistoryQuery::Keyed(key.to_owned())))).await?;
+        let nodes = BTreeSet::from_iter(found.iter().map(|node| node.identity));
+        if nodes.len() > 1 {
+            let (count, key, nodes) = (nodes.len(), excerpt(key), listed(&nodes));
+            return Err(refusal(format!(
+                "nothing is erased, because {count} nodes have the key {key:?}: choose among {nodes}"
+            )));
         }
-        match self.call(peer, || Call::Scrubbed, SILENCE_MAX).await {
-            Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
-            _ => None,
+        Ok(nodes.first().copied())
+    }
+
+    /// The nodes and the edges with these identities, deleted or not.
+    async fn stored_entities(
+        &mut self,
+        entities: &[Identity],
+    ) -> Result<(Vec<Found>, Vec<Found>), ClusterError> {
+        let reads = [ReadOp::Nodes, ReadOp::Edges].map(|read| self.everywhere(read(entities.to_vec())));
+        Ok(self.read_to_end(reads.concat()).await?.into_iter().partition(|entity| entity.edge.is_none()))
+    }
+
+    /// The edges of all generations of nodes, deleted or not.
+    async fn stored_edges_of(&mut self, nodes: &[Found]) -> Result<Vec<Found>, ClusterError> {
+        let nodes = BTreeSet::from_iter(nodes.iter().map(|node| node.identity));
+        if self.manager.has_commit_ids() && !nodes.is_empty() {
+            let query = HistoryQuery::EndedEdges(nodes.into_iter().map(|node| (node, u64::MAX)).collect());
+            return self.read_to_end(self.everywhere(ReadOp::History(query))).await;
         }
+        let mut edges = Vec::new();
+        for nodes in Vec::from_iter(nodes).chunks(NODES_AT_ONCE) {
+            let reads =
+                nodes.iter().flat_map(|node| self.everywhere(ReadOp::History(HistoryQuery::Edges(*node))));
+            edges.extend(self.read_to_end(reads.collect()).await?);
+        }
+        Ok(edges)
     }
 }

@@ -15,19 +15,29 @@ use kotoba_txn::Timestamp;
 
 use super::point_in_time::{self, PointInTime};
 use crate::{
-    Transaction, TransactionManager, locks::resolver::partition_of, read::requests::PartitionRead,
-    statement::values, supervision::activity::Activity,
+    Transaction, TransactionManager,
+    locks::resolver::partition_of,
+    read::requests::PartitionRead,
+    statement::values,
+    supervision::{
+        activity::Activity,
+        reservation::{Reservation, cluster_error},
+    },
 };
 
 /// Events of one page, and about the bytes of their blocks.
 const PAGE_EVENTS: usize = 1000;
 const PAGE_BYTES: usize = 1 << 20;
+/// The part of the query memory beyond which no further consumer begins to read.
+const QUERY_BYTES_PER_FEED_BYTE: usize = 4;
 
 /// The changes from a position on and below a timestamp.
 #[derive(Debug)]
 pub struct FeedReader {
     feed: ChangeFeed,
     reader: Transaction,
+    /// For what the feed has read ahead.
+    memory: Reservation,
     /// Behind the last event that was returned.
     pub position: FeedPosition,
 }
@@ -65,22 +75,37 @@ impl TransactionManager {
             let admission = self.admit_any_round(end, from.timestamp).await;
             (reader.admitted, changed) = (admission.admitted, admission.changed);
         }
-        FeedReader { feed: ChangeFeed::new(from, changed), reader, position: from }
+        FeedReader {
+            feed: ChangeFeed::new(from, changed),
+            memory: reader.page_memory(),
+            reader,
+            position: from,
+        }
     }
 
-    /// The feed up to the present.
+    /// The feed up to the present, for a consumer outside a statement. Those share a part of the query memory.
     pub fn follow_feed(
         self: &Arc<Self>,
         from: FeedPosition,
     ) -> BoxFuture<'_, Result<FeedReader, ClusterError>> {
         Box::pin(async move {
+            if self.feed_pool.held_bytes() > self.budget.query_bytes / QUERY_BYTES_PER_FEED_BYTE {
+                let what = "other consumers of the change feed hold its share of --query-memory on this node";
+                return Err(ClusterError::new(ErrorCode::Busy, what));
+            }
             let now = self.allocate_timestamp(self.deadline()).await?;
-            Ok(self.open_feed(&self.internal_activity(), from, now).await)
+            Ok(self.open_feed(&self.feed_activity(), from, now).await)
         })
     }
 }
 
 impl FeedReader {
+    /// Charges what a consumer makes of the events.
+    pub fn reserve(&self, bytes: usize) -> Result<Reservation, ClusterError> {
+        let mut memory = self.reader.page_memory();
+        memory.add(bytes).map(|()| memory).map_err(cluster_error)
+    }
+
     /// The next events. After an empty page the position is the feed's end.
     pub fn next_page(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
         Box::pin(async move {
@@ -103,6 +128,8 @@ impl FeedReader {
                 for (request, response) in requests.into_iter().zip(self.reader.ask(reads).await?) {
                     self.feed.on_response(request, response)?;
                 }
+                self.memory = self.reader.page_memory();
+                self.memory.add(bytes + self.feed.buffered_bytes()).map_err(cluster_error)?;
             }
             let end = FeedPosition::at(self.reader.timestamp);
             self.position = events.last().map_or(self.position.max(end), |event| event.position);
@@ -129,8 +156,15 @@ pub(super) fn element_id(identity: [u8; 32]) -> Value {
     text(&Cid::from_digest(identity).to_string())
 }
 
-pub(super) fn kind_of(entity: &Found) -> Value {
+fn kind_of(entity: &Found) -> Value {
     text(if entity.edge.is_some() { "relationship" } else { "node" })
+}
+
+/// The commit and the user of a version, or nulls.
+pub(super) fn authorship(change: &VersionChange) -> [Value; 2] {
+    let user = change.authorship.as_ref().map(|authorship| &authorship.user).filter(|user| !user.is_empty());
+    [change.commit().map(|commit| commit.to_string()).as_ref(), user]
+        .map(|name| name.map_or(Value::Null, |name| text(name)))
 }
 
 /// The labels and the properties in a block.
@@ -141,7 +175,7 @@ pub(super) fn contents(block: &[u8]) -> Result<[Value; 2], ClusterError> {
 }
 
 /// The columns of `db.changes`.
-pub const CHANGE_COLUMNS: [&str; 12] = [
+pub const CHANGE_COLUMNS: [&str; 14] = [
     "cursor",
     "timestamp",
     "time",
@@ -154,6 +188,8 @@ pub const CHANGE_COLUMNS: [&str; 12] = [
     "end",
     "before",
     "after",
+    "commit",
+    "user",
 ];
 
 /// An event, in the order of [`CHANGE_COLUMNS`].
@@ -175,7 +211,7 @@ pub fn change_row(
             labels.into_iter().chain([("properties".into(), properties)]),
         ))))
     };
-    let edge = entity.edge.as_ref();
+    let (edge, [commit, user]) = (entity.edge.as_ref(), authorship(change));
     Ok(vec![
         text(&point_in_time::cursor(*position, cluster)),
         point_in_time::integer(timestamp),
@@ -189,5 +225,7 @@ pub fn change_row(
         edge.map_or(Value::Null, |edge| element_id(edge.target)),
         state(change.before.as_ref())?,
         state(Some(&change.after).filter(|_| !entity.deleted))?,
+        commit,
+        user,
     ])
 }

@@ -209,7 +209,7 @@ impl TransactionManager {
             .map_err(|why| self.unreadable(snapshot, why))
     }
 
-    pub(super) fn unreadable(&self, snapshot: Timestamp, why: Unreadable) -> ClusterError {
+    pub(crate) fn unreadable(&self, snapshot: Timestamp, why: Unreadable) -> ClusterError {
         let Unreadable::Expired(horizon) = why else {
             return refusal(format!("timestamp {snapshot} is in the future"));
         };

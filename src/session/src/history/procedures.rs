@@ -1,32 +1,32 @@
-//! The arguments and rows of the procedures about history.
+//! The arguments and rows of the procedures about history and settings.
 
 use std::{sync::Arc, time::Duration};
 
 use kotoba_consensus::placement::{PartitionId, TimeAnchors};
 use kotoba_graph::{
     Cid,
+    commit::CommitId,
     history::{FeedPosition, Hold, Retention},
     mvcc::{HistoryQuery, Identity, ReadOp},
 };
-use kotoba_query::{self as query, HistoryProcedure, Map, Page, Value, excerpt, show};
-use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::Step;
+use kotoba_query::{self as query, GraphProcedure, Map, Page, Value, excerpt, show};
+use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    feed::{change_row, contents, element_id, operation, text},
+    erasure::{Request, Target},
+    feed::{authorship, change_row, contents, element_id, operation, text},
+    net_changes::Selection,
     point_in_time::{self, PointInTime, integer},
     refusal,
 };
-use crate::{Transaction, read::requests::PartitionRead, supervision::reservation::cluster_error};
+use crate::{Transaction, effects::DeferredChange, read::requests::PartitionRead};
 
 /// Versions in a page of `db.history`.
 const VERSIONS_PER_PAGE: u32 = 1000;
 /// The shortest retention. A shorter one would fail ordinary transactions.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
-/// Holds travel with the registers.
-const HOLDS_MAX: usize = 256;
 const HOLD_NAME_BYTES_MAX: usize = 128;
 /// How long `db.erase` waits for the nodes to rewrite their files, unless it is told.
 const ERASURE_WAIT: Duration = Duration::from_mins(10);
@@ -44,41 +44,86 @@ struct VersionsResume {
 }
 
 impl Transaction {
-    pub(crate) async fn call_history_procedure(
+    pub(crate) async fn call_graph_procedure(
         &mut self,
-        procedure: HistoryProcedure,
+        procedure: GraphProcedure,
         arguments: &[Value],
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
         let manager = Arc::clone(&self.manager);
-        manager.await_history().await?;
+        if procedure != GraphProcedure::Settings {
+            manager.await_history().await?;
+        }
         let items = match procedure {
-            HistoryProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
-            HistoryProcedure::Changes => return self.changes(arguments, after).await,
-            HistoryProcedure::Timestamp => {
+            GraphProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
+            GraphProcedure::Changes => return self.changes(arguments, after).await,
+            GraphProcedure::Timestamp => {
+                self.is_pinned = true;
                 vec![vec![
                     integer(self.timestamp),
                     point_in_time::time_of(self.timestamp, &*manager.anchors().await),
                 ]]
             }
-            HistoryProcedure::Revert => {
-                let [is_dry_run] = options(&arguments[2], ["dryRun"])?;
-                let from = manager.snapshot_at(manager.point_in_time(&arguments[0])?).await?;
-                let to = self.end_of_range(&arguments[1]).await?;
-                Box::pin(self.revert(from, to, flag("dryRun", is_dry_run)?)).await?
+            GraphProcedure::Revert => {
+                let (selection, given) = self.selection(arguments).await?;
+                let [is_dry_run] = options(given, ["dryRun"])?;
+                Box::pin(self.revert(&selection, flag("dryRun", is_dry_run)?)).await?
             }
-            HistoryProcedure::Erase => self.erase(arguments).await?,
-            HistoryProcedure::Retention => {
+            GraphProcedure::Erase => {
+                let [history_only, wait] = options(&arguments[1], ["historyOnly", "wait"])?;
+                let wait = if *wait == Value::Null { ERASURE_WAIT } else { duration(wait)? };
+                let targets = match &arguments[0] {
+                    Value::List(entities) => entities.iter().map(target).collect::<Result<_, _>>()?,
+                    entity => [target(entity)?].into(),
+                };
+                let request = Request { targets, keeps_current: flag("historyOnly", history_only)? };
+                vec![Box::pin(self.erase(request, wait)).await?]
+            }
+            GraphProcedure::Retention => {
                 manager.latest_registers().await?;
-                retention_rows(&manager.retention()?, &*manager.anchors().await)
+                retention_rows(&self.retention()?, &*manager.anchors().await)
             }
-            HistoryProcedure::SetRetention | HistoryProcedure::Hold | HistoryProcedure::Release => {
-                self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
-                self.change_retention(procedure, arguments).await?;
-                retention_rows(&manager.retention()?, &*manager.anchors().await)
+            GraphProcedure::SetRetention | GraphProcedure::Hold | GraphProcedure::Release => {
+                let change = self.retention_change(procedure, arguments).await?;
+                self.defer(change).await?;
+                retention_rows(&self.retention()?, &*manager.anchors().await)
+            }
+            GraphProcedure::Settings => self.settings_rows().await?,
+            GraphProcedure::SetSetting => {
+                self.set_setting(&arguments[0], &arguments[1]).await?;
+                self.settings_rows().await?
             }
         };
         Ok(Page { items, resume: None })
+    }
+
+    /// What the arguments of `db.revert` select, and its options. Those may follow a commit at once.
+    async fn selection<'v>(&self, arguments: &'v [Value]) -> Result<(Selection, &'v Value), ClusterError> {
+        let manager = &self.manager;
+        let Some(text) = as_text(&arguments[0]).filter(|text| text.starts_with(CommitId::PREFIX)) else {
+            let start = manager.snapshot_at(manager.point_in_time(&arguments[0])?).await?;
+            let end = match &arguments[1] {
+                // A retry must not undo what was committed since the first attempt.
+                Value::Null => *self.activity.present.get_or_init(|| self.timestamp),
+                end => self.end_of_range(end).await?,
+            };
+            return Ok((Selection::Range(start..end), &arguments[2]));
+        };
+        let commit: CommitId =
+            text.parse().map_err(|()| refusal(format!("{:?} is no commit of db.changes", excerpt(text))))?;
+        manager.snapshot_at(PointInTime::Position(FeedPosition::at(commit.timestamp))).await?;
+        if commit.timestamp >= self.timestamp {
+            return Err(refusal(format!(
+                "{commit} is later than this transaction's snapshot: begin a new one"
+            )));
+        }
+        match (&arguments[1], &arguments[2]) {
+            (Value::Null, given) => Ok((Selection::Commit(commit), given)),
+            (given @ Value::Map(_), Value::Map(none)) if none.is_empty() => {
+                Ok((Selection::Commit(commit), given))
+            }
+            _ => Err(refusal("db.revert takes a commit or a range of time, not both")),
+        }
     }
 
     /// A point in time, or for null the transaction's snapshot. Nothing later is visible.
@@ -90,10 +135,20 @@ impl Transaction {
     }
 
     async fn versions(
-        &self,
+        &mut self,
         identity: Identity,
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
+        if after.is_none() && !self.is_read_only() {
+            // A later version of the entity is a conflict.
+            self.reads.keys.add(
+                [self.manager.partition_of_node(&Cid::from_digest(identity)).group()],
+                &ReadOp::Nodes(vec![identity]),
+            );
+            self.reads
+                .keys
+                .add(self.manager.partitions().map(PartitionId::group), &ReadOp::Edges(vec![identity]));
+        }
         let resume = after.and_then(|after| postcard::from_bytes::<VersionsResume>(after).ok());
         let question = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
         let read = |partition| PartitionRead {
@@ -128,6 +183,7 @@ impl Transaction {
                     .timestamp
                     .map_or(Value::Null, |timestamp| point_in_time::time_of(timestamp, &anchors));
                 let timestamp = change.timestamp.map_or(Value::Null, integer);
+                let [commit, user] = authorship(&change);
                 items.push(vec![
                     timestamp,
                     time,
@@ -135,6 +191,8 @@ impl Transaction {
                     element_id(version.version),
                     labels,
                     properties,
+                    commit,
+                    user,
                 ]);
                 was_live = !version.deleted;
             }
@@ -168,6 +226,10 @@ impl Transaction {
         };
         let events = feed.next_page().await?;
         if events.is_empty() {
+            // The statement has seen that nothing else has happened up to its snapshot.
+            if end == self.timestamp {
+                self.record_all_changes();
+            }
             return Ok(Page { items: Vec::new(), resume: None });
         }
         let (cluster, anchors) = (manager.cluster_id(), manager.anchors().await);
@@ -178,59 +240,25 @@ impl Transaction {
         Ok(Page { items, resume: Some(resume) })
     }
 
-    async fn erase(&self, arguments: &[Value]) -> Result<Rows, ClusterError> {
-        let [history_only, wait] = options(&arguments[1], ["historyOnly", "wait"])?;
-        let wait = if *wait == Value::Null { ERASURE_WAIT } else { duration(wait)? };
-        let entities = match &arguments[0] {
-            Value::List(entities) => entities.iter().map(identity).collect::<Result<_, _>>()?,
-            entity => [identity(entity)?].into(),
-        };
-        if !self.is_autocommit() {
-            return Err(refusal(
-                "db.erase cannot be rolled back: run it as a statement of its own, outside a transaction",
-            ));
-        }
-        let keeps_current = flag("historyOnly", history_only)?;
-        self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
-        let erased = Box::pin(self.manager.erase(&self.activity, entities, keeps_current)).await?;
-        let pending = self.manager.await_scrubbed(wait).await?;
-        let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
-        let list = |items: Vec<Value>| Value::List(Arc::new(items));
-        Ok(vec![vec![
-            count(erased.nodes),
-            count(erased.edges),
-            list(erased.unknown.into_iter().map(element_id).collect()),
-            list(pending.iter().map(|node| text(node)).collect()),
-        ]])
-    }
-
-    async fn change_retention(
+    async fn retention_change(
         &self,
-        procedure: HistoryProcedure,
+        procedure: GraphProcedure,
         arguments: &[Value],
-    ) -> Result<(), ClusterError> {
+    ) -> Result<DeferredChange, ClusterError> {
         let manager = &self.manager;
-        if procedure == HistoryProcedure::SetRetention {
+        if procedure == GraphProcedure::SetRetention {
             let period = (arguments[0] != Value::Null).then(|| duration(&arguments[0])).transpose()?;
             if period.is_some_and(|period| period < PERIOD_MIN) {
                 return Err(refusal("a retention is at least one second, or null to keep history for ever"));
             }
-            return manager
-                .change_retention(|retention, _| {
-                    retention.period = period.map(micros);
-                    Ok(())
-                })
-                .await;
+            return Ok(DeferredChange::Period(period.map(micros)));
         }
-        let name = match &arguments[0] {
-            Value::String(name) if (1..=HOLD_NAME_BYTES_MAX).contains(&name.len()) => name,
-            _ => return Err(refusal(format!("a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes"))),
-        };
-        if procedure == HistoryProcedure::Release {
-            let missing = || ClusterError::new(ErrorCode::Statement, format!("there is no hold {name:?}"));
-            return manager
-                .change_retention(|retention, _| retention.release(name).then_some(()).ok_or_else(missing))
-                .await;
+        let name = as_text(&arguments[0]).filter(|name| (1..=HOLD_NAME_BYTES_MAX).contains(&name.len()));
+        let name = name
+            .ok_or_else(|| refusal(format!("a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes")))?
+            .to_owned();
+        if procedure == GraphProcedure::Release {
+            return Ok(DeferredChange::Release(name));
         }
         let lasts = micros(duration(&arguments[1])?);
         let point =
@@ -238,14 +266,24 @@ impl Transaction {
         let timestamp = manager
             .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
             .await?;
-        manager
-            .change_retention(|retention, now| {
-                let hold = Hold { timestamp, expires: Timestamp(now.0.saturating_add(lasts)) };
-                retention.hold(name, hold, now).map_err(|why| manager.unreadable(timestamp, why))?;
-                let too_many = || refusal(format!("there are {HOLDS_MAX} holds already: release one"));
-                (retention.holds().len() <= HOLDS_MAX).then_some(()).ok_or_else(too_many)
-            })
-            .await
+        Ok(DeferredChange::Hold(
+            name,
+            Hold { timestamp, expires: Timestamp(manager.known().0.saturating_add(lasts)) },
+        ))
+    }
+}
+
+fn as_text(value: &Value) -> Option<&str> {
+    if let Value::String(text) = value { Some(text) } else { None }
+}
+
+fn target(value: &Value) -> Result<Target, ClusterError> {
+    match value {
+        Value::Map(entries) => match (entries.get("key"), entries.len()) {
+            (Some(Value::String(key)), 1) => Ok(Target::Key(Arc::clone(key))),
+            _ => Err(refusal(format!("{} names no node: write {{key: '…'}}", excerpt(&show(value))))),
+        },
+        _ => identity(value).map(Target::Identity),
     }
 }
 

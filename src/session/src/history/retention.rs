@@ -21,7 +21,7 @@ use crate::TransactionManager;
 const TICK: Duration = Duration::from_secs(1);
 const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
 /// The horizon rises so many times in a retention period.
-const ADVANCES_PER_PERIOD: u64 = 10;
+pub(crate) const ADVANCES_PER_PERIOD: u64 = 10;
 
 impl TransactionManager {
     /// The policy as of the last timestamp that this node has allocated, or a later one.
@@ -30,7 +30,7 @@ impl TransactionManager {
     }
 
     /// `change` also gets an issued timestamp, and is called again after a concurrent change.
-    pub(super) async fn change_retention(
+    pub(crate) async fn change_retention(
         &self,
         mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
     ) -> Result<(), ClusterError> {
@@ -65,8 +65,10 @@ fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
 /// Raises the horizon while this node leads the meta group.
 pub(crate) async fn advance(weak: Weak<TransactionManager>) {
     let mut advanced = Instant::now();
-    while let Some((manager, retention)) =
-        tick(&weak, |retention| retention.period.is_some() || !retention.holds().is_empty()).await
+    while let Some((manager, retention)) = tick(&weak, |retention| {
+        retention.period.is_some() || !retention.holds().is_empty() || !retention.erasing.is_empty()
+    })
+    .await
     {
         let interval = Duration::from_micros(retention.period.unwrap_or(u64::MAX) / ADVANCES_PER_PERIOD);
         if advanced.elapsed() >= interval.min(ADVANCE_INTERVAL_MAX)
@@ -74,7 +76,7 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
         {
             advanced = Instant::now();
             let advancing = manager.change_retention(|retention, now| {
-                retention.advance(now);
+                retention.advance(now, &manager.router.handle.shared.anchors());
                 Ok(())
             });
             if let Some(Err(error)) = unless_stopped(&manager, advancing).await {
@@ -108,7 +110,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
 }
 
 /// Returns after a pause, once the policy gives work. `None`: the node has stopped.
-async fn tick(
+pub(super) async fn tick(
     weak: &Weak<TransactionManager>,
     has_work: fn(&Retention) -> bool,
 ) -> Option<(Arc<TransactionManager>, Retention)> {
@@ -124,7 +126,10 @@ async fn tick(
 }
 
 /// A stopped node must not be kept alive by retries.
-async fn unless_stopped<T>(manager: &TransactionManager, work: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn unless_stopped<T>(
+    manager: &TransactionManager,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     tokio::select! {
         biased;
         () = manager.router.handle.commands.closed() => None,

@@ -48,7 +48,7 @@ impl Transaction {
         let past = Transaction { scope: self.scope, ..self.manager.begin_past(&self.activity, point).await? };
         let present = Box::new(std::mem::replace(self, past));
         self.read_time = ReadTime::Historical(Some(present));
-        Ok(())
+        self.warn_of_erasure(self.timestamp)
     }
 
     /// Ends a statement: the transaction has its own snapshot and writes again.

@@ -43,7 +43,10 @@ use tokio::{
 };
 
 use self::{fence::StandingFence, single_flight::SingleFlight};
-use super::{Locality, Transaction, TransactionManager, supervision::activity::Activity};
+use super::{
+    Locality, Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD,
+    supervision::activity::Activity,
+};
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
@@ -298,6 +301,16 @@ impl Transaction {
         self.snapshot().map_or(self.timestamp, |snapshot| snapshot.from.min(self.timestamp))
     }
 
+    /// A low timestamp whose snapshot is known to equal this transaction's, so that more replicas can serve it. Most of its retention
+    /// is still ahead.
+    pub(crate) fn bookmark_timestamp(&self) -> Timestamp {
+        let retention = self.manager.retention().unwrap_or_default();
+        let recent = retention
+            .period
+            .map_or(0, |period| self.timestamp.0.saturating_sub(period / ADVANCES_PER_PERIOD));
+        self.lowest_equal_timestamp().max(Timestamp(recent)).max(retention.horizon()).min(self.timestamp)
+    }
+
     /// A statement that may write has begun: later ones will read the store.
     pub(crate) fn expect_no_projection(&mut self) {
         self.projection.take_if(|slot| slot.snapshot.get().is_none());
@@ -376,13 +389,15 @@ impl Transaction {
         self.snapshot().map(|snapshot| snapshot.awaited_targets.clone()).unwrap_or_default()
     }
 
-    /// Returns whether a snapshot is this transaction's. One that has read nothing yet can take a later start timestamp for that.
+    /// Returns whether a snapshot is this transaction's. One that has observed nothing yet can take a later start timestamp for that.
     fn move_to(&mut self, snapshot: &Snapshot, benefit: Benefit) -> bool {
         if snapshot.from <= self.timestamp {
             return true;
         }
-        let has_read_nothing = self.reads.keys.is_empty()
-            && (self.admitted.is_empty() || self.is_shared_snapshot() && self.statements == 0);
+        // A statement can observe what leaves no trace here: a timestamp, or a search without hits.
+        let has_read_nothing = self.statements == 0
+            && self.reads.keys.is_empty()
+            && (self.admitted.is_empty() || self.is_shared_snapshot());
         // An explicit transaction keeps the snapshot of its beginning wherever the store is quick enough.
         if !(has_read_nothing || mutant!(M352)) || !(self.is_autocommit() || benefit == Benefit::Large) {
             return false;

@@ -24,6 +24,8 @@ use kotoba_rpc::{
 use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::sleep;
 
+use kotoba_rpc::types::schema_history::SchemaHistory;
+
 use crate::{PAUSE, TransactionManager, statement::graph::failure};
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
@@ -70,7 +72,7 @@ impl TransactionManager {
             self.require_change_rows("Indexes and constraints on relationships")?;
         }
         let mut is_needed = Ok(false);
-        let changing = self.change_catalogue(|catalogue| {
+        let changing = self.record_and_change(|catalogue| {
             is_needed = change.is_needed(&catalogue.compared_for(kind));
             if is_needed == Ok(true) {
                 catalogue.change(kind, &change);
@@ -110,7 +112,7 @@ impl TransactionManager {
     ) -> Result<bool, Failure> {
         self.require_change_rows(&format!("{} indexes", index.kind.name()))?;
         let mut is_needed = Ok(false);
-        let changing = self.change_catalogue(|catalogue| {
+        let changing = self.record_and_change(|catalogue| {
             is_needed = index.is_needed(
                 if_missing,
                 &catalogue.search_indexes,
@@ -130,6 +132,30 @@ impl TransactionManager {
             code: Error::SEMANTIC,
             message: format!("{subject} need feature level 9: upgrade all members"),
         })
+    }
+
+    /// Like [`Self::change_catalogue`], after the [`SchemaHistory`] has recorded what is about to change.
+    async fn record_and_change(
+        &self,
+        mut change: impl FnMut(&mut Catalogue) + Send,
+    ) -> Result<Catalogue, ClusterError> {
+        if self.has_commit_ids() {
+            let recording = self.change_register(Register::SchemaHistory, |bytes| {
+                let (current, mut history) = (self.catalogue()?, SchemaHistory::decode(bytes)?);
+                let mut next = current.clone();
+                change(&mut next);
+                history.record(&current, &next, self.known(), self.retention()?.horizon());
+                Ok((next != current).then(|| history.encode()))
+            });
+            // The schema is as it was.
+            recording.await.map_err(|error| match error.code() {
+                ErrorCode::UnknownOutcome => {
+                    ClusterError::new(ErrorCode::Unavailable, "the meta group does not respond")
+                }
+                _ => error,
+            })?;
+        }
+        self.change_catalogue(change).await
     }
 
     /// Changes the catalogue, and returns the new one.

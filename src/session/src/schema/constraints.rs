@@ -11,6 +11,7 @@ use kotoba_base::InsertAll as _;
 use kotoba_graph::mvcc::Identity;
 use kotoba_query::{
     EntityKind, Graph as _, Index, IndexKey, Key, Monitor as _, Node, NodeFilter, Relationship,
+    RelationshipId,
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -21,6 +22,7 @@ use super::violation::{Subject, lacking, shared, unique};
 use crate::{
     Transaction,
     commit::write_set::{Changed, hash_of},
+    conflict,
     statement::values,
     supervision::reservation::{Cost, cluster_error},
 };
@@ -182,12 +184,21 @@ impl Transaction {
         };
         // The projection may be later than the transaction. Where that matters, validation finds the write between them.
         note_all(&mut self.write_set.living_edges());
+        let mut duplicates = Vec::new();
         for values in places.keys() {
             self.record_edge_seek(&values::filter(&having(constraint, values)));
             let others = projection.identities_with(&index, &values.0).into_iter();
-            others
-                .filter(|other| !self.write_set.edges.contains_key(other))
-                .for_each(|other| note(values, other));
+            duplicates.extend(
+                others.filter(|other| !self.write_set.edges.contains_key(other)).map(|other| (values, other)),
+            );
+        }
+        // A duplicate that the snapshot lacks is a conflict: after a retry the transaction may not create its own.
+        let named = Vec::from_iter(duplicates.iter().map(|(_, other)| (None, RelationshipId(*other))));
+        for ((values, other), seen) in duplicates.iter().zip(self.edges_named(&named).await?) {
+            if seen.and_then(|edge| unique(constraint, Subject::Edge(&edge))).as_ref() != Some(*values) {
+                return Err(conflict());
+            }
+            note(values, *other);
         }
         Ok(breaches)
     }

@@ -61,7 +61,8 @@ impl Supervisor {
     /// Returns whether nothing is left to do until the catalogue changes.
     async fn reconcile(&mut self, manager: &Arc<TransactionManager>) -> Result<bool, ClusterError> {
         let erased = manager.retention()?.erased;
-        let defined = definitions(manager)?;
+        // A tie-breaker holds no data, so its searches scan.
+        let defined = if manager.peer().is_tie_breaker() { BTreeMap::new() } else { definitions(manager)? };
         let dropped =
             Vec::from_iter(manager.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
         for (id, local) in dropped {

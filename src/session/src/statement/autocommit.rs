@@ -1,6 +1,10 @@
 //! Auto-commit statements, and the steps that all statements begin with.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use kotoba_graph::Cid;
 use kotoba_query::{Context, DateTime, Error, Failure, Map, Share, Statement, Zone};
@@ -40,6 +44,10 @@ impl TransactionManager {
         let waiting = reserve_parameters(activity, &parameters)?;
         let (statement, plan_memory) = self.prepare(activity, text)?;
         terms.allow(&statement)?;
+        if statement.erases() {
+            let buffer = Box::pin(self.run_erasing(activity, terms, &statement, parameters)).await?;
+            return Ok((Rows::Buffered(buffer), self.freshness_of_writes()));
+        }
         if !statement.is_read_only() {
             return Box::pin(self.run_writing(activity, terms, &statement, parameters, waiting)).await;
         }
@@ -99,18 +107,23 @@ impl TransactionManager {
                     return Err(failure(conflict()).into());
                 }
                 // Batches and changes of the schema are committed by now.
-                Ok((buffer, transaction)) if transaction.write_set.is_empty() => Ok(buffer),
+                Ok((buffer, transaction))
+                    if transaction.write_set.is_empty() && transaction.deferred().is_empty() =>
+                {
+                    Ok(buffer)
+                }
                 Ok((buffer, transaction)) => Box::pin(transaction.commit())
                     .await
                     .map(|()| buffer)
                     .map_err(|error| explain(error.into())),
                 Err(error) => Err(explain(error)),
             };
-            let has_time = first_retry.is_none_or(|since| since.elapsed() < REPEATING);
+            let has_time =
+                first_retry.is_none_or(|since| since.elapsed() < REPEATING) && activity.may_repeat();
             match done {
                 Err(error) if error.code == CONFLICT && has_time => {}
                 Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
-                done => return Ok((Rows::Buffered(done?), self.freshness_of_writes())),
+                done => return Ok((Rows::Buffered(done?), self.freshness_of_commit(activity))),
             }
         }
     }
@@ -155,6 +168,16 @@ impl TransactionManager {
     pub fn freshness_of_writes(&self) -> Freshness {
         let mut freshness = Freshness::default();
         freshness.bookmark = Bookmark(self.known().including().0);
+        freshness
+    }
+
+    /// Its bookmark names the snapshot just above the activity's commit, which has all that its client has seen before.
+    pub(crate) fn freshness_of_commit(&self, activity: &Activity) -> Freshness {
+        let (mut freshness, committed) =
+            (self.freshness_of_writes(), activity.committed.load(Ordering::Relaxed));
+        if committed > 0 {
+            freshness.bookmark = Bookmark(Timestamp(committed).including().0);
+        }
         freshness
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use kotoba_node::probe::{self, Event};
 use kotoba_query::{
-    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, HistoryProcedure,
+    Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, GraphProcedure,
     Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
     Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination,
     TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids, search::SearchView,
@@ -14,7 +14,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
     types::{Role, resources::NoProjection},
 };
-use kotoba_runtime::{Step, sleep_until};
+use kotoba_runtime::sleep_until;
 use tokio::time::timeout;
 
 use super::values::to_properties;
@@ -50,7 +50,7 @@ impl Transaction {
     }
 
     async fn change_catalogue<T>(&self, change: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
-        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.begin_effect()?;
         self.activity.set_changing_schema(true);
         let changed = change.await;
         self.activity
@@ -204,7 +204,7 @@ impl Graph for Transaction {
     }
 
     async fn terminate_transactions(&mut self, ids: &[Arc<str>]) -> Result<Vec<Termination>, Failure> {
-        self.activity.checkpoint(Step::Irreversible)?;
+        self.activity.begin_effect()?;
         Ok(self.manager.terminate(ids, &self.activity.client.login).await)
     }
 
@@ -219,7 +219,10 @@ impl Graph for Transaction {
     }
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
-        if self.is_autocommit() || !self.activity.client.wants_early_uniqueness {
+        let defers_uniqueness = self.activity.client.defers_uniqueness;
+        if self.is_autocommit()
+            || defers_uniqueness.or_cluster(|| self.manager.settings().defers_uniqueness())
+        {
             return Ok(());
         }
         Box::pin(self.check_statement()).await.map_err(failure)
@@ -340,7 +343,7 @@ impl Graph for Transaction {
         properties: Map,
     ) -> Result<Arc<Relationship>, Failure> {
         let _memory = self.conversion_memory(properties.values())?;
-        let edge = self.new_edge(kind, start, end, properties).await.map_err(failure)?;
+        let edge = self.new_edge(kind, [start, end], properties, None).await.map_err(failure)?;
         self.write_set.check("CREATE").map(|()| edge)
     }
 
@@ -419,13 +422,17 @@ impl Graph for Transaction {
         Box::pin(self.begin_historical_read(moment)).await.map_err(failure)
     }
 
-    async fn call_history(
+    async fn call_procedure(
         &mut self,
-        procedure: HistoryProcedure,
+        procedure: GraphProcedure,
         arguments: &[Value],
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, Failure> {
-        Box::pin(self.call_history_procedure(procedure, arguments, after)).await.map_err(read_failure)
+        Box::pin(self.call_graph_procedure(procedure, arguments, after)).await.map_err(read_failure)
+    }
+
+    fn take_notifications(&mut self) -> Vec<kotoba_query::Notification> {
+        self.effects.as_mut().map(|effects| std::mem::take(&mut effects.notifications)).unwrap_or_default()
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {

@@ -50,7 +50,7 @@ impl BeginOptions {
     /// What the client is told of a transaction's snapshot. Drivers replace their bookmarks with the new one, so it includes them.
     pub(crate) fn freshness_of(&self, transaction: &Transaction) -> Freshness {
         let level = if transaction.is_read_only() { self.level } else { ReadLevel::Strong };
-        let bookmark = Bookmark(transaction.lowest_equal_timestamp().max(self.after.unwrap_or_default()).0);
+        let bookmark = Bookmark(transaction.bookmark_timestamp().max(self.after.unwrap_or_default()).0);
         let mut freshness = Freshness::default();
         freshness.level = level;
         freshness.age = transaction.staleness;

@@ -219,7 +219,7 @@ impl Session {
             };
             let has_writes = !transaction.write_set.is_empty();
             let committed = transaction.commit().await.map_err(Error::from);
-            match (committed, sole.filter(|_| has_writes && terms.told.is_some())) {
+            match (committed, sole.filter(|_| has_writes && terms.told.is_some() && activity.may_repeat())) {
                 (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
                     drop(memory);
                     self.transactions.run_on(&activity, terms, &text, parameters).await?;
@@ -227,7 +227,7 @@ impl Session {
                 (committed, _) => committed?,
             }
             if has_writes {
-                self.freshness = Some(self.transactions.freshness_of_writes());
+                self.freshness = Some(self.transactions.freshness_of_commit(&activity));
             }
             Ok(())
         })

@@ -18,10 +18,10 @@ use kotoba_node::users::{Login, Users};
 use kotoba_query::{Error, Failure, Map, Monitor, Pool};
 use kotoba_rpc::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
-    types::Role,
+    types::{Role, settings::Setting},
 };
 use kotoba_runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until};
-use kotoba_txn::PropertySet;
+use kotoba_txn::{PropertySet, Timestamp};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{registry::Registration, reservation::fits};
@@ -45,13 +45,19 @@ pub struct Client {
     pub login: Login,
     pub connection_id: String,
     pub address: Option<SocketAddr>,
-    /// Creating a duplicate fails the statement, as Neo4j's clients expect, and not only the commit.
-    pub wants_early_uniqueness: bool,
+    /// Creating a duplicate fails only the commit, and not the statement as Neo4j's clients expect.
+    pub defers_uniqueness: Setting<bool>,
 }
 
 impl Client {
     pub fn new(protocol: Protocol, login: Login, address: Option<SocketAddr>) -> Self {
-        Self { protocol, login, connection_id: String::new(), address, wants_early_uniqueness: false }
+        Self {
+            protocol,
+            login,
+            connection_id: String::new(),
+            address,
+            defers_uniqueness: Setting::Node(true),
+        }
     }
 }
 
@@ -133,6 +139,12 @@ pub(crate) struct Activity {
     pub(crate) projection_version: AtomicU64,
     /// It waits for its own erasure, which must not abort it.
     pub(crate) is_erasing: AtomicBool,
+    /// It has had an effect outside its transaction, so the server does not run it again.
+    has_effect: AtomicBool,
+    /// Where a range of history without an end has ended in its first attempt.
+    pub(crate) present: OnceLock<Timestamp>,
+    /// The timestamp of its latest commit. 0: none.
+    pub(crate) committed: AtomicU64,
     /// The properties that its statements have read, in any of its attempts.
     properties: Mutex<PropertySet>,
     deadline: Option<Instant>,
@@ -188,6 +200,11 @@ impl TransactionManager {
         Arc::new(self.unlisted(&self.application))
     }
 
+    /// An activity for a consumer of the change feed.
+    pub(crate) fn feed_activity(&self) -> Arc<Activity> {
+        Arc::new(Activity { pool: self.feed_pool.clone(), ..self.unlisted(&self.application) })
+    }
+
     fn unlisted(&self, client: &Arc<Client>) -> Activity {
         Activity {
             registration: None,
@@ -203,6 +220,9 @@ impl TransactionManager {
             contention: Contention::default(),
             projection_version: AtomicU64::new(0),
             is_erasing: AtomicBool::new(false),
+            has_effect: AtomicBool::new(false),
+            present: OnceLock::new(),
+            committed: AtomicU64::new(0),
             properties: Mutex::new(PropertySet::All),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
@@ -318,6 +338,15 @@ impl Activity {
     /// Rewords the error of a statement that may have committed batches, if it was aborted.
     pub(crate) fn after_batches(&self, error: Error) -> Error {
         self.abort.get().map_or(error, |reason| reason.batch_failure().into())
+    }
+
+    /// Precedes an effect that no rollback undoes.
+    pub(crate) fn begin_effect(&self) -> Result<(), Failure> {
+        self.checkpoint(Step::Irreversible).map(|()| self.has_effect.store(true, Relaxed))
+    }
+
+    pub(crate) fn may_repeat(&self) -> bool {
+        !self.has_effect.load(Relaxed)
     }
 
     pub(crate) fn set_changing_schema(&self, is_changing: bool) {

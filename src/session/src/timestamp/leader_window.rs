@@ -2,32 +2,31 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use kotoba_txn::{LeaderWindow, Timestamp};
+use kotoba_txn::{LeaderWindow, Requester, Timestamp};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// The metadata key of a window: both its timestamps, 8 bytes each, big-endian.
 const WINDOW: &str = "kotoba-calm-bin";
 /// The metadata key which says that a timestamp is not requested for a new leader.
 const READER: &str = "kotoba-reader";
+/// The metadata key which says that it is requested for a two-phase commit.
+const COMMITTER: &str = "kotoba-committer";
 
-/// The kind of caller that requests a timestamp.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Requester {
-    /// A new partition leader, or a caller that does not say.
-    Leader,
-    /// Any other caller.
-    Reader,
-}
-
-impl Requester {
-    pub(crate) fn write(self, metadata: &mut MetadataMap) {
-        if self == Self::Reader {
-            metadata.insert(READER, MetadataValue::from_static("1"));
+pub(crate) fn write_requester(requester: Requester, metadata: &mut MetadataMap) {
+    for (key, is_set) in
+        [(READER, requester != Requester::Leader), (COMMITTER, requester == Requester::Committer)]
+    {
+        if is_set {
+            metadata.insert(key, MetadataValue::from_static("1"));
         }
     }
+}
 
-    pub(crate) fn read(metadata: &MetadataMap) -> Self {
-        if metadata.contains_key(READER) { Self::Reader } else { Self::Leader }
+pub(crate) fn read_requester(metadata: &MetadataMap) -> Requester {
+    match [READER, COMMITTER].map(|key| metadata.contains_key(key)) {
+        [false, _] => Requester::Leader,
+        [true, false] => Requester::Reader,
+        [true, true] => Requester::Committer,
     }
 }
 
@@ -69,13 +68,13 @@ mod tests {
     #[test]
     fn a_node_that_says_nothing_may_be_a_leader_and_vouches_for_nobody() {
         let mut metadata = MetadataMap::new();
-        Requester::Leader.write(&mut metadata);
+        write_requester(Requester::Leader, &mut metadata);
         assert!(metadata.is_empty());
-        assert_eq!((Requester::read(&metadata), read(&metadata)), (Requester::Leader, None));
+        assert_eq!((read_requester(&metadata), read(&metadata)), (Requester::Leader, None));
         let window = LeaderWindow { after: Timestamp(1), through: Timestamp(258) };
         write(window, &mut metadata);
-        Requester::Reader.write(&mut metadata);
-        assert_eq!((Requester::read(&metadata), read(&metadata)), (Requester::Reader, Some(window)));
+        write_requester(Requester::Reader, &mut metadata);
+        assert_eq!((read_requester(&metadata), read(&metadata)), (Requester::Reader, Some(window)));
         assert_eq!(metadata.into_headers()["kotoba-calm-bin"], "AAAAAAAAAAEAAAAAAAABAg");
     }
 }

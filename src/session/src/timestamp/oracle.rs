@@ -20,7 +20,7 @@ use kotoba_rpc::{
     wire::errors,
 };
 use kotoba_runtime::{clock, left};
-use kotoba_txn::{ClockReading, HotKeys, LeaderWindow, Oracle, Timestamp};
+use kotoba_txn::{ClockReading, HotKeys, LeaderWindow, Oracle, Requester, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -28,7 +28,7 @@ use tokio::{
 };
 use tonic::{Request, Response};
 
-use super::leader_window::{self, Requester};
+use super::leader_window;
 use crate::{
     TransactionManager, backoff,
     calls::{self, Call, Reply},
@@ -100,6 +100,9 @@ async fn answer(
     let reserved = || Timestamp(handle.shared.reserved.load(std::sync::atomic::Ordering::Acquire));
     oracle.on_applied(index, reserved());
     oracle.on_confirmed();
+    if handle.shared.level() >= FeatureLevel::COMMIT_IDS {
+        oracle.use_strides();
+    }
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let (monotonic_micros, unix_micros) = (micros(began.elapsed()), micros(clock::time_of_day()));
     let anchor = (handle.shared.level() >= FeatureLevel::CHANGE_ROWS)
@@ -122,8 +125,10 @@ async fn answer(
     if handle.shared.level() >= FeatureLevel::CHANGE_ROWS && oracle.needs_barrier(may_lead) {
         log_barrier(handle).await?;
     }
-    let (window, waiters) = oracle.answer_telling(may_lead)?;
-    waiters.into_iter().for_each(|waiter| _ = waiter.answer.send(Some(window)));
+    while oracle.has_confirmed() {
+        let (window, waiters) = oracle.answer_telling(|waiter| waiter.requester)?;
+        waiters.into_iter().for_each(|waiter| _ = waiter.answer.send(Some(window)));
+    }
     Some(())
 }
 
@@ -163,6 +168,20 @@ impl TransactionManager {
     /// Allocates a timestamp higher than all issued before. Afterwards this node knows the registers as of the call, or later ones.
     pub(crate) async fn allocate_timestamp(&self, until: Instant) -> Result<Timestamp, ClusterError> {
         self.allocate_for(Requester::Reader, until).await
+    }
+
+    /// Like [`Self::allocate_timestamp`]. From feature level 10 no other commit gets the same one.
+    pub(crate) async fn allocate_commit_timestamp(&self, until: Instant) -> Result<Timestamp, ClusterError> {
+        self.allocate_for(if self.has_commit_ids() { Requester::Committer } else { Requester::Reader }, until)
+            .await
+    }
+
+    /// An issued timestamp of at most this age, unless the oracle takes long.
+    pub(crate) async fn recent_timestamp(&self, age_max: Duration) -> Timestamp {
+        if self.router.handle.shared.timestamp_age.age() > age_max {
+            _ = timeout(REFRESH_WAIT, self.allocate_timestamp(Instant::now() + REFRESH_WAIT)).await;
+        }
+        self.known().stride_start()
     }
 
     /// Fetches a timestamp for single writes, which go on without one if that takes long.
@@ -221,9 +240,9 @@ impl TransactionManager {
         request: Request<v1::DrawRequest>,
     ) -> BoxFuture<'_, Result<Response<v1::DrawResponse>, ClusterError>> {
         Box::pin(async move {
-            let is_for_leader = Requester::read(request.metadata()) == Requester::Leader;
+            let requester = leader_window::read_requester(request.metadata());
             let Grant { window, registers, hot_keys } =
-                self.grant(is_for_leader, request.get_ref().registers).await?;
+                self.grant(requester, request.get_ref().registers).await?;
             let mut response =
                 Response::new(v1::DrawResponse { number: window.through.0, registers: registers.into() });
             leader_window::write(window, response.metadata_mut());
@@ -234,10 +253,9 @@ impl TransactionManager {
 
     pub(crate) async fn grant(
         &self,
-        is_for_leader: bool,
+        requester: Requester,
         registers_version: u64,
     ) -> Result<Grant, ClusterError> {
-        let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
         let window = self.allocate_here(requester).await.ok_or(ClusterError::NoLeader)?;
         let known = self.router.handle.shared.registers();
         let registers = if known.version() > registers_version { known.encode() } else { Vec::new() };
@@ -250,7 +268,10 @@ impl TransactionManager {
 
     async fn allocate_at(&self, peer: PeerId, requester: Requester) -> Result<Timestamp, ClusterError> {
         let registers_version = self.router.handle.shared.registers().version();
-        let call = || Call::Timestamp { is_for_leader: requester == Requester::Leader, registers_version };
+        let call = || match requester {
+            Requester::Committer => Call::CommitTimestamp { registers_version },
+            _ => Call::Timestamp { is_for_leader: requester == Requester::Leader, registers_version },
+        };
         match self.call(peer, call, self.router.deadline).await? {
             Some(Reply::Timestamp(Grant { window, registers, hot_keys })) => {
                 self.learn(Some(window), &registers, hot_keys).map(|()| window.through)
@@ -269,7 +290,7 @@ impl TransactionManager {
         let address = self.router.routing.address(peer).ok_or(ClusterError::NoLeader)?;
         let mut client = self.router.channels.transactions(&address)?;
         let call = |mut request: Request<_>| async move {
-            requester.write(request.metadata_mut());
+            leader_window::write_requester(requester, request.metadata_mut());
             client.draw(request).await
         };
         let answer = net::within(self.router.deadline, v1::DrawRequest { registers }, call).await;

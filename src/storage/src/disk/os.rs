@@ -1,5 +1,6 @@
 //! A directory of real files.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
@@ -22,7 +23,7 @@ const ZERO_BYTES_PER_SYNC: u64 = 2 << 20;
 #[derive(Clone, Debug)]
 pub struct OsDisk {
     directory: Arc<PathBuf>,
-    reserve_bytes: u64,
+    reserve_bytes: Arc<AtomicU64>,
     open: Arc<Mutex<BTreeMap<String, Arc<File>>>>,
     _claim: Arc<fs::DirectoryClaim>,
     _parent_lock: Option<Arc<DataDirLock>>,
@@ -45,7 +46,7 @@ impl OsDisk {
         let directory = Arc::new(path.to_owned());
         Ok(Self {
             directory,
-            reserve_bytes: 0,
+            reserve_bytes: Arc::default(),
             open: Arc::default(),
             _claim: Arc::new(claim),
             _parent_lock: None,
@@ -61,15 +62,23 @@ impl OsDisk {
     /// Takes the disk for full where a new file would leave less than this free.
     #[must_use]
     pub fn with_reserve(self, reserve_bytes: u64) -> Self {
+        self.with_shared_reserve(Arc::new(reserve_bytes.into()))
+    }
+
+    /// The same with a reserve that its owner changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shared_reserve(self, reserve_bytes: Arc<AtomicU64>) -> Self {
         Self { reserve_bytes, ..self }
     }
 
     fn check_room(&self, length: u64) -> Result<(), DiskError> {
-        if self.reserve_bytes == 0 {
+        let reserve_bytes = self.reserve_bytes.load(Ordering::Relaxed);
+        if reserve_bytes == 0 {
             return Ok(());
         }
         let free = fs::free_bytes(&self.directory).map_err(|error| failed(&error))?;
-        if free < length.saturating_add(self.reserve_bytes) { Err(DiskError::Full) } else { Ok(()) }
+        if free < length.saturating_add(reserve_bytes) { Err(DiskError::Full) } else { Ok(()) }
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -39,8 +39,6 @@ use crate::{files::at, output, progress::Progress};
 const SORT_LIMITS: SortLimits = if cfg!(test) { SortLimits::TINY } else { SortLimits::DEFAULT };
 /// Every entity is written by the first entry of a new log.
 const POSITION: Position = Position::new(Index(2), Term(1));
-/// What the manifest names as the cluster that was saved.
-const ORIGIN: &str = "offline import";
 
 pub(super) fn run(args: &ImportArgs, directory: &Path) -> Result<ExitCode, ClusterError> {
     let began = Instant::now();
@@ -115,7 +113,8 @@ fn import(
     report.edges.unchanged = written.duplicates;
     report.bytes = written.partitions.iter().map(|partition| partition.bytes).sum();
     let replication_factor = ClusterConfig::default().replication_factor as u32;
-    Manifest::new(ORIGIN.to_owned(), replication_factor, written.partitions).write(unfinished.path())?;
+    Manifest::new(kotoba_node::backup::IMPORTED.to_owned(), replication_factor, written.partitions)
+        .write(unfinished.path())?;
     unfinished.finish(None, MANIFEST)?;
     Ok(report)
 }

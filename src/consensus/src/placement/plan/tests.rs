@@ -594,3 +594,39 @@ proptest! {
         cluster.bring_all_back();
     }
 }
+
+#[test]
+fn a_rebuild_waits_for_the_disks_that_lack_room() {
+    use crate::placement::capacity::Capacity;
+
+    let mut cluster = Cluster::balanced(5);
+    cluster.run_to_rest();
+    let peers = Vec::from_iter(cluster.state.active().map(|(peer, _)| peer));
+    cluster.absent.insert(peers[4]);
+    let plan = Plan::at_level(&cluster.state, &cluster.absent, cluster.level);
+    let with_room = |spare_bytes| {
+        let capacity = Capacity { stored_bytes: 40_000, spare_bytes, is_full: false };
+        plan.next_commands_within(&Capacities(peers.iter().map(|peer| (*peer, capacity)).collect()))
+    };
+    assert_eq!(with_room(40_000), (plan.next_commands(), BTreeSet::new()));
+    // Only the meta group moves.
+    let (commands, too_full) = with_room(2_000);
+    assert!(commands.len() <= 1 && plan.next_commands().len() > 1, "{commands:?}");
+    assert_eq!(too_full, peers[..4].iter().copied().collect());
+}
+
+#[test]
+fn full_disks_are_needed_only_where_a_majority_depends_on_them() {
+    use crate::placement::capacity::Capacity;
+
+    let state = Cluster::new(3, 4, 3).state;
+    let peers = Vec::from_iter(state.active().map(|(peer, _)| peer));
+    for (full, silent, needed) in
+        [(0..1, 0..0, 0..0), (0..2, 0..0, 0..2), (0..1, 1..2, 0..1), (0..1, 1..3, 0..0)]
+    {
+        let some = |range: core::ops::Range<usize>| BTreeSet::from_iter(peers[range].iter().copied());
+        let reports =
+            some(full).into_iter().map(|peer| (peer, Capacity { is_full: true, ..Capacity::default() }));
+        assert_eq!(Capacities(reports.collect()).needed_though_full(&state, &some(silent)), some(needed));
+    }
+}

@@ -136,7 +136,7 @@ fn a_marked_directory_says_so_and_is_the_same_otherwise() {
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("marks");
     assert_eq!(format(), 2);
     Identity::mark(dir.path(), FeatureLevel::CURRENT).expect("marks");
-    assert_eq!(format(), 9);
+    assert_eq!(format(), 10);
     // The cluster is written by one who opened the directory before it was marked.
     let genesis = genesis_with(&identity);
     let membership = identity.found(genesis).expect("founds").clone();

@@ -12,6 +12,7 @@ const PACE: Pace = Pace { burst: 3, soon: Duration::from_millis(100), later: Dur
 fn update(client: u64, request_id: u64, entity: u8) -> Write {
     let cid = Cid::of(&[entity]);
     Write {
+        user: String::new(),
         extras: Default::default(),
         session: Session { client_id: format!("client {client}"), request_id, acked_below: 0 },
         operation: update_node(cid, "n", request_id.cast_signed()),

@@ -33,7 +33,7 @@ pub(super) struct Target {
     /// The largest number that was given out before that was read.
     known: Option<Timestamp>,
     /// The answer, while the second look is under way.
-    written: Option<ClientResponse>,
+    pub(super) written: Option<ClientResponse>,
 }
 
 pub(super) struct TargetAnswer {
@@ -69,8 +69,10 @@ impl Pipeline {
         for (partition, asked) in waiting.extract_if(.., |partition, _| asking.insert(*partition)) {
             let (router, events) = (Arc::clone(&self.router), self.events.0.clone());
             kotoba_runtime::spawn(async move {
-                let (known, targets) =
-                    (router.after(), asked.iter().map(|&(_, node, number)| (node, number)));
+                let (known, targets) = (
+                    router.after().map(|known| router.reach_of(known)),
+                    asked.iter().map(|&(_, node, number)| (node, number)),
+                );
                 let lives = match known.unwrap_or_default() {
                     Timestamp::ZERO => {
                         router.living(partition, targets.map(|(node, _)| node).collect()).await
@@ -103,7 +105,11 @@ impl Pipeline {
                 );
             } else if number == 0 {
                 let command = in_flight.write.command_for_target(life);
-                in_flight.command = Some(self.router.entry(&in_flight.write, command));
+                in_flight.command = Some(self.router.entry(
+                    &in_flight.write,
+                    command,
+                    known.unwrap_or_default().stride_start(),
+                ));
                 in_flight.target = Some(Box::new(Target { node, partition, life, known, written: None }));
                 self.attempt(token);
             } else if let Some(target) = &mut in_flight.target

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    parser::ast::{Arithmetic, Comparison, LabelExpression, TextTest},
+    parser::ast::{Comparison, LabelExpression, TextTest},
     plan::{Expr, Properties, Slot},
 };
 
@@ -32,12 +32,6 @@ impl Writer {
             _ if expr.size() > PARTS_MAX
                 || self.parameters.len().max(self.slots.len()) > PARTS_MAX
                 || expr.is_volatile() =>
-            {
-                return None;
-            }
-            // Earlier versions read `||` as `+`.
-            Expr::Arithmetic(_, rest)
-                if rest.iter().any(|(operator, _)| *operator == Arithmetic::Concatenate) =>
             {
                 return None;
             }

@@ -71,6 +71,11 @@ impl Permit {
     pub(super) fn of<M>(request: &Request<M>) -> Self {
         request.extensions().get().cloned().unwrap_or_default()
     }
+
+    /// The name of a call's user. Empty: it has none.
+    pub(super) fn user_of<M>(request: &Request<M>) -> String {
+        request.extensions().get::<Self>().map(|permit| permit.login.name()).unwrap_or_default()
+    }
 }
 
 impl Serving {

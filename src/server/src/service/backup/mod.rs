@@ -31,7 +31,8 @@ impl Services {
         request: Request<v1::BeginBackupRequest>,
     ) -> Result<v1::BeginBackupResponse, ClusterError> {
         lock(&connection_state(request.extensions())).has_begun = true;
-        self.serving()?.transactions.begin_backup().await
+        let readable = backup::stated_level(&request)?.unwrap_or(FeatureLevel::RELEASE_0_2);
+        self.serving()?.transactions.begin_backup(readable).await
     }
 
     /// The state with everything that was acknowledged before; it is of one moment, however long the stream takes.

@@ -31,13 +31,19 @@ pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Resu
     })
 }
 
-/// Adds a client's bookmarks, which begin with `prefix`. One that may not include its commit makes a session read strong.
+/// Adds a client's bookmarks, which begin with `prefix`. One that may not include its commit makes a session read strong, and so does one from
+/// before a restore: a running driver keeps sending that until a transaction succeeds.
 pub(super) fn add_bookmarks(
     options: &mut QueryOptions,
     bookmarks: &[Arc<str>],
     prefix: &str,
+    is_ancestor: &dyn Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     for bookmark in bookmarks {
+        if !bookmark.starts_with(prefix) && bookmark.split(':').nth(1).is_some_and(is_ancestor) {
+            options.level = ReadLevel::Strong;
+            continue;
+        }
         let foreign = || Failure {
             code: INVALID_BOOKMARK,
             message: format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it."),
@@ -117,6 +123,7 @@ mod tests {
                 &mut options,
                 &Vec::from_iter(bookmarks.iter().map(|text| text.as_str().into())),
                 "kdb:a:",
+                &|_| false,
             )
             .map(|()| options)
         };

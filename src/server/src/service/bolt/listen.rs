@@ -17,6 +17,7 @@ use std::{
 use futures_util::{StreamExt as _, stream::select_all};
 use kotoba_base::limits::{BOLT_CONNECTIONS_MAX, BOLT_STRANGERS_MAX};
 use kotoba_node::users::Login;
+use kotoba_rpc::types::settings::Setting;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -57,7 +58,7 @@ pub(crate) struct BoltListener {
     pub(crate) wide: SocketAddr,
     pub(crate) tls: Option<DriversTls>,
     trusts_machine: bool,
-    defers_uniqueness: bool,
+    defers_uniqueness: Setting<bool>,
 }
 
 /// One connection, as far as that does not change.
@@ -71,7 +72,7 @@ pub(super) struct Guest {
     latest: Arc<AtomicU64>,
     /// It is served while there are no users.
     pub(super) is_trusted: bool,
-    pub(super) defers_uniqueness: bool,
+    pub(super) defers_uniqueness: Setting<bool>,
     places: Arc<Semaphore>,
     place: OnceLock<OwnedSemaphorePermit>,
 }

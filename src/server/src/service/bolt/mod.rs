@@ -30,7 +30,7 @@ pub struct BoltConfig {
     /// A certificate and its key. `None`: those of the node, if it has any.
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// Uniqueness is checked only at the commit.
-    pub defers_uniqueness: bool,
+    pub defers_uniqueness: kotoba_rpc::types::settings::Setting<bool>,
 }
 
 /// The host of `HOST:PORT`.

@@ -93,7 +93,7 @@ impl Requests {
     pub(super) fn new(guest: Arc<Guest>, serving: &Serving, login: Login) -> Self {
         let client = Client {
             connection_id: guest.connection_id(),
-            wants_early_uniqueness: !guest.defers_uniqueness,
+            defers_uniqueness: guest.defers_uniqueness,
             ..Client::new(Protocol::Bolt, login, guest.address)
         };
         Self {
@@ -232,7 +232,13 @@ impl Requests {
         self.notification_filter.clone_from(&options.notifications);
         let chosen = consistency::choose(QueryOptions::default(), url, "")?;
         let mut chosen = consistency::choose(chosen, &options.metadata, "kotoba.")?;
-        consistency::add_bookmarks(&mut chosen, &options.bookmarks, self.bookmark_prefix(serving))?;
+        let is_ancestor = |cluster: &str| serving.transactions.settings().is_restored_from(cluster);
+        consistency::add_bookmarks(
+            &mut chosen,
+            &options.bookmarks,
+            self.bookmark_prefix(serving),
+            &is_ancestor,
+        )?;
         if options.access == Access::Write {
             chosen.level = ReadLevel::Strong;
         }

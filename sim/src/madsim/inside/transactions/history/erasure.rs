@@ -8,7 +8,7 @@ use madsim::plugin::simulator;
 use super::{
     super::super::disk::{Disks, End},
     Historian, require, text,
-    timeline::{difference, touches},
+    timeline::{Change, difference, touches},
 };
 use crate::check::{Verdict, Violation};
 
@@ -30,6 +30,14 @@ impl Historian {
         let is_incident = |link| !keeps_current && named.iter().any(|node| touches(link, node));
         let erased = changes.iter().filter(|change| named.contains(&change.id) || is_incident(&change.link));
         let erased: BTreeSet<_> = erased.map(|change| (change.id.clone(), change.link.is_some())).collect();
+        let count = |is_edge| Value::Integer(erased.iter().filter(|it| it.1 == is_edge).count() as i64);
+        let counts = [count(false), count(true)];
+        let is_incarnation = |change: &&Change| {
+            named.iter().any(|id| self.timeline.origin(id) == self.timeline.origin(&change.id))
+        };
+        let incarnations = changes.iter().filter(is_incarnation);
+        let erased =
+            &erased | &incarnations.map(|change| (change.id.clone(), change.link.is_some())).collect();
         let mut expected = self.timeline.present();
         expected.retain(|id, entity| keeps_current || !erased.contains(&(id.clone(), entity.link.is_some())));
 
@@ -38,9 +46,8 @@ impl Historian {
         let mut arguments =
             [list(named.iter().chain([&unknown])), Value::Boolean(keeps_current), Value::Integer(30)];
         let rows = self.query(ERASE, &arguments).await?;
-        let count = |is_edge| Value::Integer(erased.iter().filter(|it| it.1 == is_edge).count() as i64);
-        let row = [count(false), count(true), list([&unknown]), list(&down)];
-        // Collection may have removed deleted relationships.
+        let row = [counts, [list([&unknown]), list(&down)]].concat();
+        // Collection may have removed deleted entities.
         let from = if self.horizon == 0 { 0 } else { 3 };
         require(rows[0][from..] == row[from..], || {
             format!("db.erase with {arguments:?} returns {rows:?}, not {row:?}")

@@ -3,7 +3,9 @@
 //!
 //! Its [`timeline`] is the change feed so far, which is compared with the graph after every step. All else must follow from it.
 
+mod commits;
 mod erasure;
+mod procedures;
 mod reads;
 mod refusals;
 mod retention;
@@ -65,13 +67,17 @@ impl Historian {
         // Each run leaves out some kinds of steps.
         let mut turn = self.worker.begin_turn();
         for _ in 0..STEPS {
-            let kind = turn.generator.alternative("history", &[12, 4, 2, 1, 1]);
+            let kind = turn.generator.alternative("history", &[12, 4, 2, 1, 1, 2, 1, 1, 1]);
             self.cluster.tell("history", &format!("step {kind}"));
             match kind {
                 0 => self.revert().await?,
                 1 => self.erase().await?,
                 2 => self.check_refusal().await?,
                 3 if self.horizon == 0 => self.expire().await?,
+                5 => self.undo_accident().await?,
+                6 => self.check_snapshot_stays().await?,
+                7 => self.check_descriptions().await?,
+                8 => self.check_rollback().await?,
                 _ => self.restart().await?,
             }
             self.write().await?;

@@ -12,8 +12,8 @@ const SCAN: &str = "MATCH (n) OPTIONAL MATCH (n)-[r]->(m)
     RETURN elementId(n), id(n), {labels: labels(n), properties: properties(n)},
            elementId(r), id(r), {properties: properties(r)}, type(r), elementId(m)";
 const CHANGES: &str =
-    "CALL db.changes($0, $1) YIELD timestamp, elementId, operation, type, start, end, before, after, cursor
-    RETURN timestamp, elementId, operation, type, start, end, before, after, cursor";
+    "CALL db.changes($0, $1) YIELD timestamp, elementId, operation, type, start, end, before, after, cursor, commit
+    RETURN timestamp, elementId, operation, type, start, end, before, after, cursor, commit";
 const VERSIONS: &str = "CALL db.history($0) YIELD timestamp, operation, labels, properties
     RETURN timestamp, operation, labels, properties";
 
@@ -69,6 +69,7 @@ impl Historian {
         let change = |row: Vec<Value>| {
             let change = Change {
                 timestamp: integer(&row[0]),
+                commit: string(&row[9]),
                 id: string(&row[1]).unwrap_or_default(),
                 operation: string(&row[2]),
                 link: link([&row[3], &row[4], &row[5]]),
@@ -121,7 +122,24 @@ impl Historian {
     /// An entity has its versions, except some that no retained snapshot needs. Returns how many are below the horizon.
     pub(super) async fn check_versions(&self, id: &str) -> Result<usize, Violation> {
         let (found, all) = (self.query(VERSIONS, &[text(id)]).await?, self.timeline.versions(id));
-        let (collected, kept) = all.split_at(all.len().saturating_sub(found.len()));
+        // An entity that has ended below the horizon may be removed whole, and then begins anew.
+        let (mut starts, mut versions) = (vec![0], 0);
+        for change in self.timeline.changes.iter().filter(|change| change.id == id) {
+            versions += usize::from(change.operation.is_some());
+            starts
+                .extend((change.after == Value::Null && change.timestamp < self.horizon).then_some(versions));
+        }
+        require(starts.iter().any(|start| self.is_history_of(&found, &all[*start..])), || {
+            format!(
+                "the history of {id} is {found:?}; its changes are {all:?}, and the horizon is {}",
+                self.horizon
+            )
+        })?;
+        Ok(found.iter().filter(|row| integer(&row[0]) < self.horizon).count())
+    }
+
+    fn is_history_of(&self, found: &[Vec<Value>], versions: &[&Change]) -> bool {
+        let (collected, kept) = versions.split_at(versions.len().saturating_sub(found.len()));
         let row = |(at, change): (usize, &&Change)| {
             let is_truncated = change.is_erasure() || at == 0 && !collected.is_empty();
             let operation =
@@ -134,18 +152,7 @@ impl Historian {
                 (part("labels", Value::List(Vec::new().into())), part("properties", Value::Null));
             vec![Value::Integer(change.timestamp), text(operation), labels, properties]
         };
-        let expected = Vec::from_iter(kept.iter().enumerate().map(row));
-        // A deleted relationship is collected whole.
-        let successor =
-            kept.first().or(all.last().filter(|last| last.link.is_some() && last.after == Value::Null));
-        let may_be_collected =
-            collected.is_empty() || successor.is_some_and(|next| next.timestamp < self.horizon);
-        require(found == expected && may_be_collected, || {
-            format!(
-                "the history of {id} is {found:?}; its changes are {all:?}, and the horizon is {}",
-                self.horizon
-            )
-        })?;
-        Ok(kept.iter().filter(|change| change.timestamp < self.horizon).count())
+        found == Vec::from_iter(kept.iter().enumerate().map(row))
+            && (collected.is_empty() || kept.first().is_some_and(|next| next.timestamp < self.horizon))
     }
 }

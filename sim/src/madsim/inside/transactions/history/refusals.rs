@@ -9,7 +9,7 @@ use super::{Historian, require, text};
 use crate::check::Verdict;
 
 /// `$0` is a retained snapshot, `$1` an entity.
-const MISTAKES: [&str; 16] = [
+const MISTAKES: [&str; 21] = [
     "AS OF $0 + 3600000000 MATCH (n) RETURN n",
     "AS OF datetime() + duration('P1D') MATCH (n) RETURN n",
     "AS OF 'kdb:another:c' + toString($0) MATCH (n) RETURN n",
@@ -20,6 +20,11 @@ const MISTAKES: [&str; 16] = [
     "CALL db.revert($0, null, {dry: true})",
     "CALL db.revert($0, null, {dryRun: 'yes'})",
     "CREATE () WITH 1 AS one CALL db.revert($0) YIELD kind RETURN kind",
+    "CALL db.revert('commit:' + toString($0) + '.1')",
+    "MATCH (n) WITH n LIMIT 1 CALL db.erase(n) YIELD nodes CREATE (:Audit {erased: nodes})",
+    "MATCH (n) SET n.x = 0 WITH n CALL db.erase(n, {historyOnly: true}) YIELD nodes RETURN nodes",
+    "CALL db.erase($1) YIELD nodes RETURN 1 / (nodes - nodes)",
+    "CALL db.settings.set('rebuild_after', 'soon')",
     "CALL db.erase($1, {history: true})",
     "CALL db.erase([$1, 'no id'])",
     "CALL db.retention.set(duration('PT0.999S'))",

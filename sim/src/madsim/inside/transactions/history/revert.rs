@@ -1,70 +1,114 @@
-//! `db.revert` does what three snapshots of the timeline say, or refuses for a reason and changes nothing.
+//! `db.revert` does what the timeline says, or refuses for a reason and changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kotoba_db_cluster::{error::ErrorCode, query::Value};
+use kotoba_db_cluster::{
+    error::{ClusterError, ErrorCode},
+    query::Value,
+};
 
 use super::{
     super::super::swarm::Feature,
     Historian, Rows,
     reads::string,
-    require,
-    timeline::{Graph, Timeline, difference},
+    require, text,
+    timeline::{Change, Entity, Graph, Timeline, difference},
 };
-use crate::check::Verdict;
+use crate::check::{Verdict, Violation};
 
-/// What a revert does.
+/// The changes that are reverted.
+#[derive(Debug)]
+pub(super) enum Selection {
+    /// Without an end, up to the present.
+    Range(i64, Option<i64>),
+    Commit(i64, String),
+}
+
+impl Selection {
+    fn start(&self) -> i64 {
+        let (Self::Range(start, _) | Self::Commit(start, _)) = self;
+        *start
+    }
+
+    fn has(&self, change: &Change) -> bool {
+        match self {
+            Self::Range(from, to) => (*from..to.unwrap_or(i64::MAX)).contains(&change.timestamp),
+            Self::Commit(_, commit) => change.commit.as_ref() == Some(commit),
+        }
+    }
+}
+
+/// What a revert does. A relationship has the id of its first incarnation.
 #[derive(Debug, Default)]
 struct Plan {
-    /// By element id.
     operations: BTreeMap<String, &'static str>,
-    /// The graph afterwards, if no restored relationship gets a new id.
     graph: Graph,
 }
 
-/// The plan, or the entity that is in its way.
-fn plan(timeline: &Timeline, from: i64, to: i64) -> Result<Plan, String> {
-    let [before, after, now] = [from, to, timeline.end].map(|timestamp| timeline.at(timestamp));
-    // Such an entity may have changed in the range, which nothing tells any more.
-    let mut truncated =
-        timeline.changes.iter().filter(|change| change.is_erasure() && change.after != Value::Null);
-    if let Some(change) = truncated.find(|change| change.timestamp >= from) {
-        return Err(change.id.clone());
+/// Why a revert changes nothing.
+#[derive(Debug)]
+enum Refusal {
+    InTheWay(#[expect(dead_code, reason = "a violation shows it")] String),
+    SharedTimestamp,
+}
+
+/// Each relationship or node before its first selected change, and after its last.
+fn net_changes(timeline: &Timeline, selection: &Selection) -> BTreeMap<String, [Option<Entity>; 2]> {
+    let (earlier, mut by_id) = (timeline.at(selection.start()), BTreeMap::<_, Vec<_>>::new());
+    // Nothing tells any more what the oldest version of an erased history has changed.
+    let is_known = |change: &&Change| !change.is_erasure() || change.after == Value::Null;
+    for change in timeline.changes.iter().filter(|change| selection.has(change)).filter(is_known) {
+        by_id.entry(&change.id).or_default().push(change);
     }
-    let mut plan = Plan { graph: now.clone(), ..Plan::default() };
-    for id in before.keys().chain(after.keys()).filter(|id| before.get(*id) != after.get(*id)) {
-        let is_restored = |(other, later): (&String, _)| {
-            !after.contains_key(other)
-                && before.get(id).is_some_and(|lost| lost.link.is_some() && lost == later)
+    let mut changes = BTreeMap::<_, [Option<Entity>; 2]>::new();
+    for (id, own) in by_id {
+        let entity = |contents: &Value| {
+            (*contents != Value::Null)
+                .then(|| Entity { link: own[0].link.clone(), contents: contents.clone() })
         };
-        let operation = match (before.get(id), now.get(id)) {
-            (_, present) if present != after.get(id) => return Err(id.clone()),
-            (Some(_), None) if now.iter().any(is_restored) => return Err(id.clone()),
+        let first = own.iter().find(|change| change.operation.is_some());
+        let [before, after] = changes.entry(timeline.origin(id).to_owned()).or_default();
+        *before =
+            before.take().or(first.map_or_else(|| earlier.get(id).cloned(), |first| entity(&first.before)));
+        *after = after.take().or(entity(&own[own.len() - 1].after));
+    }
+    changes
+}
+
+fn plan(timeline: &Timeline, selection: &Selection) -> Result<Plan, Refusal> {
+    let selected =
+        timeline.changes.iter().filter(|change| selection.has(change) && change.operation.is_some());
+    let commits = BTreeSet::from_iter(selected.filter_map(|change| change.commit.as_ref()));
+    if matches!(*selection, Selection::Range(from, to) if to == Some(from + 1)) && commits.len() > 1 {
+        return Err(Refusal::SharedTimestamp);
+    }
+    let mut plan = Plan { graph: timeline.by_origin(timeline.present()), ..Plan::default() };
+    for (id, [before, after]) in net_changes(timeline, selection) {
+        let operation = match (&before, plan.graph.get(&id)) {
+            (_, now) if before == after || before.as_ref() == now => continue,
+            (_, now) if now != after.as_ref() => return Err(Refusal::InTheWay(id)),
             (Some(_), None) => "restore",
             (Some(_), Some(_)) => "update",
             (None, _) => "delete",
         };
-        plan.operations.insert(id.clone(), operation);
-        plan.graph.remove(id);
-        plan.graph.extend(before.get(id).map(|entity| (id.clone(), entity.clone())));
+        plan.graph.remove(&id);
+        plan.graph.extend(before.map(|entity| (id.clone(), entity)));
+        plan.operations.insert(id, operation);
     }
     let lacks_end = |link: &[String; 3]| link[1..].iter().any(|end| !plan.graph.contains_key(end));
     match plan.graph.iter().find(|(_, entity)| entity.link.as_ref().is_some_and(lacks_end)) {
-        Some((id, _)) => Err(id.clone()),
+        Some((id, _)) => Err(Refusal::InTheWay(id.clone())),
         None => Ok(plan),
     }
 }
 
 impl Plan {
-    /// The graph with the new ids in a revert's rows, if those name exactly the plan's operations.
-    fn confirmed_by(mut self, rows: &Rows) -> Option<Graph> {
+    /// The graph afterwards, if a revert's rows name exactly the plan's operations. The timeline learns of new incarnations.
+    fn confirmed_by(mut self, rows: &Rows, timeline: &mut Timeline) -> Option<Graph> {
         for row in rows {
-            let (operation, id) = (string(&row[0])?, string(&row[2])?);
-            self.operations.remove(&id).filter(|planned| *planned == operation)?;
-            if let Some(new) = string(&row[3]) {
-                let entity = self.graph.remove(&id).filter(|entity| entity.link.is_some())?;
-                self.graph.insert(new, entity);
-            }
+            let (operation, origin) = (string(&row[0])?, timeline.origin(&string(&row[2])?).to_owned());
+            self.operations.remove(&origin).filter(|planned| *planned == operation)?;
+            timeline.origins.extend(string(&row[3]).map(|new| (new, origin)));
         }
         self.operations.is_empty().then_some(self.graph)
     }
@@ -72,26 +116,52 @@ impl Plan {
 
 impl Historian {
     pub(super) async fn revert(&mut self) -> Verdict {
-        let (one, other, is_dry_run) = (self.snapshot(), self.snapshot(), self.one_in(6));
-        let (from, to) = if self.one_in(2) { (one, None) } else { (one.min(other), Some(one.max(other))) };
+        let (one, other) = (self.snapshot(), self.snapshot());
+        let at_one = self
+            .timeline
+            .changes
+            .iter()
+            .filter(|change| change.timestamp == one && change.operation.is_some());
+        let commits = Vec::from_iter(at_one.filter_map(|change| change.commit.clone()));
+        let selection = match (self.below(5), commits.get(self.below(commits.len()))) {
+            (0 | 1, _) => Selection::Range(one, None),
+            (2, Some(commit)) => Selection::Commit(one, commit.clone()),
+            _ => Selection::Range(one.min(other), Some(one.max(other))),
+        };
+        self.check_revert(&selection, self.one_in(6)).await.map(drop)
+    }
+
+    /// Returns the error of a revert that was rightly refused.
+    pub(super) async fn check_revert(
+        &mut self,
+        selection: &Selection,
+        is_dry_run: bool,
+    ) -> Result<Option<ClusterError>, Violation> {
         let (planned, before) =
-            (plan(&self.timeline, from, to.unwrap_or(self.timeline.end)), self.timeline.present());
-        let arguments =
-            [Value::Integer(from), to.map_or(Value::Null, Value::Integer), Value::Boolean(is_dry_run)];
-        let outcome = self.attempt("CALL db.revert($0, $1, {dryRun: $2})", &arguments).await;
-        let what = format!("db.revert with {arguments:?} ends with {outcome:?}, and should be {planned:?}");
+            (plan(&self.timeline, selection), self.timeline.by_origin(self.timeline.present()));
+        let arguments = match selection {
+            Selection::Range(from, to) => [Value::Integer(*from), to.map_or(Value::Null, Value::Integer)],
+            Selection::Commit(_, commit) => [text(commit), Value::Null],
+        };
+        let statement = format!("CALL db.revert($0, $1, {{dryRun: {is_dry_run}}})");
+        let outcome = self.attempt(&statement, &arguments).await;
+        let what = format!("{statement} with {arguments:?} ends with {outcome:?}, and should be {planned:?}");
         let has_constraints = self.worker.profile.swarm.has(Feature::Constraints);
-        let expected = match (outcome, planned) {
+        let expected = match (&outcome, planned) {
             (Ok(rows), Ok(plan)) => {
                 self.count(if rows.is_empty() || is_dry_run {
                     "reverts-without-effect"
                 } else {
                     "reverts-committed"
                 });
-                plan.confirmed_by(&rows).map(|graph| if is_dry_run { before } else { graph })
+                plan.confirmed_by(rows, &mut self.timeline)
+                    .map(|graph| if is_dry_run { before } else { graph })
             }
-            (Err(error), Err(_)) if error.what().contains("in the way") => {
+            (Err(error), Err(Refusal::InTheWay(_))) if error.what().contains("in the way") => {
                 self.count("reverts-refused");
+                Some(before)
+            }
+            (Err(error), Err(Refusal::SharedTimestamp)) if error.what().contains("share the timestamp") => {
                 Some(before)
             }
             (Err(error), Ok(_)) if error.code() == ErrorCode::Constraint => has_constraints.then_some(before),
@@ -104,7 +174,9 @@ impl Historian {
         };
         require(expected.is_some(), || what.clone())?;
         self.catch_up().await?;
-        let difference = difference(&self.timeline.present(), &expected.unwrap_or_default());
-        require(difference.is_none(), || format!("{difference:?} after {what}"))
+        let present = self.timeline.by_origin(self.timeline.present());
+        let difference = difference(&present, &expected.unwrap_or_default());
+        require(difference.is_none(), || format!("{difference:?} after {what}"))?;
+        Ok(outcome.err())
     }
 }

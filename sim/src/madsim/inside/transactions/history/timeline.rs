@@ -23,6 +23,8 @@ pub(super) type Graph = BTreeMap<String, Entity>;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Change {
     pub(super) timestamp: i64,
+    /// `None`: it is older than feature level 10.
+    pub(super) commit: Option<String>,
     pub(super) id: String,
     /// `None`: a relationship has ended with its node, without a version.
     pub(super) operation: Option<String>,
@@ -37,6 +39,8 @@ pub(super) struct Timeline {
     /// All changes below this timestamp are known.
     pub(super) end: i64,
     pub(super) numeric_ids: BTreeMap<String, Value>,
+    /// For each relationship that a revert has created, the id of its first incarnation.
+    pub(super) origins: BTreeMap<String, String>,
 }
 
 pub(super) fn touches(link: &Link, node: &str) -> bool {
@@ -76,6 +80,15 @@ impl Timeline {
         self.at(self.end)
     }
 
+    pub(super) fn origin<'t>(&'t self, id: &'t str) -> &'t str {
+        self.origins.get(id).map_or(id, String::as_str)
+    }
+
+    /// A graph in which each relationship has the id of its first incarnation.
+    pub(super) fn by_origin(&self, graph: Graph) -> Graph {
+        graph.into_iter().map(|(id, entity)| (self.origin(&id).to_owned(), entity)).collect()
+    }
+
     pub(super) fn versions(&self, id: &str) -> Vec<&Change> {
         self.changes.iter().filter(|change| change.id == id && change.operation.is_some()).collect()
     }
@@ -83,11 +96,14 @@ impl Timeline {
     /// Appends the feed up to `end`. Each change must continue its entity's last.
     pub(super) fn extend(&mut self, changes: Vec<Change>, end: i64) -> Verdict {
         for change in changes {
-            let Change { timestamp, ref id, ref before, ref after, .. } = change;
+            let Change { timestamp, ref commit, ref id, ref before, ref after, .. } = change;
             if change.is_erasure() {
                 self.changes.retain(|earlier| earlier.id != *id);
             }
-            let held = self.versions(id).last().map_or(Value::Null, |last| last.after.clone());
+            // Once its node's tombstone is purged, a relationship that has ended with it can be created again.
+            let counts =
+                |last: &&Change| last.id == *id && (last.operation.is_some() || *before == Value::Null);
+            let held = self.changes.iter().rfind(counts).map_or(Value::Null, |last| last.after.clone());
             let operation = match (&held, after) {
                 (Value::Null, Value::Null) => "erase",
                 (Value::Null, _) => "create",
@@ -104,6 +120,7 @@ impl Timeline {
                 let ended = self.at(i64::MAX).into_iter().filter(|(_, entity)| touches(&entity.link, id));
                 self.changes.extend(ended.map(|(id, Entity { link, contents })| Change {
                     timestamp,
+                    commit: commit.clone(),
                     id,
                     operation: None,
                     link,

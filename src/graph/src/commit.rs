@@ -1,0 +1,192 @@
+//! Commit identities, from feature level 10: which commit and which user a version belongs to.
+//!
+//! | table | key behind it | value |
+//! |---|---|---|
+//! | `37` user | XXH3-64 of the name | the name |
+
+use std::{fmt, str::FromStr};
+
+use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::raft::GroupId;
+use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_txn::{Rows as _, Timestamp};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    command::{self, KIND_PREAMBLE},
+    machine::Applying,
+    rows::{self, USER},
+};
+
+/// Bits of a serial number that hold the group.
+const GROUP_BITS: u32 = 17;
+
+/// The name of a commit, the same on all replicas and after a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommitId {
+    /// The commit timestamp.
+    pub timestamp: Timestamp,
+    /// Tells the commits at one timestamp apart. 0: a two-phase commit.
+    pub serial: u64,
+}
+
+impl CommitId {
+    /// What the text of every commit begins with.
+    pub const PREFIX: &str = "commit:";
+}
+
+impl fmt::Display for CommitId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, self.timestamp)?;
+        if self.serial > 0 { write!(f, ".{:x}", self.serial) } else { Ok(()) }
+    }
+}
+
+impl FromStr for CommitId {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let text = text.strip_prefix(Self::PREFIX).ok_or(())?;
+        let (timestamp, serial) = text.split_once('.').unwrap_or((text, "0"));
+        let (timestamp, serial) =
+            (timestamp.parse().map_err(drop)?, u64::from_str_radix(serial, 16).map_err(drop)?);
+        Ok(Self { timestamp: Timestamp(timestamp), serial })
+    }
+}
+
+/// What a version stores of its commit, beside the timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    pub(crate) serial: u64,
+    /// The key of the user's row. 0: no user.
+    user: u64,
+}
+
+impl Stamp {
+    /// Two varints.
+    pub(crate) const BYTES_MAX: usize = 20;
+
+    pub(crate) fn put(self, out: &mut impl bytes::BufMut) {
+        let mut room = [0; Self::BYTES_MAX];
+        out.put_slice(postcard::to_slice(&self, &mut room).expect("there is room for two varints"));
+    }
+
+    pub(crate) fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        postcard::take_from_bytes(bytes).ok()
+    }
+
+    /// The user's name. Empty: there was no user.
+    pub(crate) fn user_name(self, view: &dyn ReadView, group: GroupId) -> Result<String, StoreError> {
+        if self.user == 0 {
+            return Ok(String::new());
+        }
+        let name = view.get(&user_key(group, self.user))?.and_then(|row| String::from_utf8(row.into()).ok());
+        name.ok_or(StoreError::Damaged("the user of a version"))
+    }
+}
+
+fn user_key(group: GroupId, user: u64) -> Vec<u8> {
+    rows::key(group, USER, &[&user.to_be_bytes()])
+}
+
+/// What precedes an entry that writes versions or intents. A partition below feature level 10 ignores it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preamble<'a> {
+    /// Who commits. Empty: no user.
+    pub user: &'a str,
+    /// An issued timestamp, to which the clock rises. For a new edge: one that was known before its target was checked.
+    pub known: Timestamp,
+    /// The transaction commits single writes of several requests, so each write is a commit of its own.
+    pub is_batch: bool,
+}
+
+impl<'a> Preamble<'a> {
+    /// The entry with this preamble.
+    #[must_use]
+    pub fn before(self, entry: Bytes) -> Bytes {
+        if self == Self::default() { entry } else { command::prefixed(KIND_PREAMBLE, &self, &entry) }
+    }
+
+    /// The preamble of an entry, and the rest.
+    #[must_use]
+    pub fn split(entry: &'a [u8]) -> (Self, &'a [u8]) {
+        command::split_prefix(KIND_PREAMBLE, entry).unwrap_or((Self::default(), entry))
+    }
+}
+
+/// The preamble of the entry that is being applied.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Author {
+    user: u64,
+    pub(super) known: Timestamp,
+    is_batch: bool,
+}
+
+impl Applying<'_> {
+    pub(super) fn has_commit_ids(&self) -> bool {
+        self.level >= FeatureLevel::COMMIT_IDS
+    }
+
+    pub(super) fn begin_entry(
+        &mut self,
+        Preamble { user, known, is_batch }: Preamble<'_>,
+    ) -> Result<(), StoreError> {
+        if !self.has_commit_ids() {
+            return Ok(());
+        }
+        let key = if user.is_empty() { 0 } else { xxh3_64(user.as_bytes()).max(1) };
+        if key > 0 && self.users.insert(key) {
+            self.overlay.replace(&user_key(self.group, key), user.as_bytes())?;
+        }
+        self.author = Author { user: key, known, is_batch };
+        self.raise_clock(known)
+    }
+
+    pub(super) fn raise_clock(&mut self, to: Timestamp) -> Result<(), StoreError> {
+        if to > self.clock { self.set_clock(to) } else { Ok(()) }
+    }
+
+    /// Moves the clock to the [timestamp of a single write](Timestamp::for_single_write).
+    pub(super) fn prepare_single_write(&mut self, hides_version: bool) -> Result<(), StoreError> {
+        if self.has_commit_ids() {
+            self.raise_clock(self.clock.for_single_write(hides_version))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The stamp of a version that this entry commits.
+    pub(super) fn entry_stamp(&self) -> Option<Stamp> {
+        let serial = self.index.0 << GROUP_BITS | u64::from(self.group.0);
+        self.has_commit_ids().then_some(Stamp { serial, user: self.author.user })
+    }
+
+    /// The stamp of a transaction's write, which this entry commits or locks.
+    pub(super) fn write_stamp(&self, block: &[u8], is_two_phase: bool) -> Option<Stamp> {
+        let stamp = self.entry_stamp()?;
+        let serial = match (self.author.is_batch, is_two_phase) {
+            (true, _) => xxh3_64(block).max(1),
+            (false, true) => 0,
+            (false, false) => stamp.serial,
+        };
+        Some(Stamp { serial, ..stamp })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_read_from_its_text() {
+        for serial in [0, 0x2_0001, u64::MAX] {
+            let commit = CommitId { timestamp: Timestamp(77), serial };
+            assert_eq!(commit.to_string().parse(), Ok(commit));
+        }
+        for text in ["77", "commit:", "commit:77.", "commit:77.x", "commit:-1"] {
+            assert_eq!(text.parse::<CommitId>(), Err(()), "{text}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Watches the node's disk: reports its capacity, and stops its groups or has them go on from the reserve.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use kotoba_consensus::{
+    multiraft::NodeInput,
+    placement::capacity::{Capacities, Capacity},
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+use super::Driver;
+
+/// Log segments, and the part of the tables, that a new replica must leave room for.
+const SPARE_SEGMENTS: u64 = 2;
+const TABLES_PER_SPARE: u64 = 10;
+
+/// What has no room on the disk.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent causes")]
+pub(super) struct Full {
+    pub(super) log: bool,
+    pub(super) store: bool,
+    /// Less is free than must be, whether or not anybody has wanted to write.
+    floor: bool,
+    /// The node goes on from its reserve.
+    uses_reserve: bool,
+    /// The groups were told that they cannot write.
+    is_stopped: bool,
+}
+
+impl<V: Send + 'static> Driver<V> {
+    pub(super) fn look_at_disk(&mut self) {
+        let (free, store) = (self.room.free_bytes(), self.shared.metrics.store.figures());
+        let (stored_bytes, beyond_reserve) =
+            (store.disk_bytes + store.buffered_bytes, free.saturating_sub(self.room.reserve_bytes()));
+        // The log needs room for a segment beside the reserve.
+        let is_full =
+            self.full.is_stopped || self.full.uses_reserve && beyond_reserve < self.settings.segment_bytes;
+        let needed = store.buffered_bytes
+            + SPARE_SEGMENTS * self.settings.segment_bytes
+            + stored_bytes / TABLES_PER_SPARE;
+        let own = Capacity { stored_bytes, spare_bytes: beyond_reserve.saturating_sub(needed), is_full };
+        self.peers.report_capacity(own);
+        let mut capacities = Capacities(self.peers.capacities());
+        capacities.0.insert(self.shared.peer, own);
+        let silent = self.shared.health.borrow().silent.clone();
+        let needed = capacities.needed_though_full(&self.meta, &silent);
+        self.use_reserve(needed.contains(&self.shared.peer));
+        self.shared.disks.publish(capacities, needed);
+        self.full.floor = !self.room.is_there();
+        self.on_room_changed();
+    }
+
+    fn use_reserve(&mut self, is_needed: bool) {
+        if is_needed && !self.full.uses_reserve {
+            kotoba_runtime::warn!(
+                "too few other disks have room: the node goes on from its reserve, for reads, backups, retention and new members"
+            );
+        }
+        self.full.uses_reserve = is_needed;
+        self.room.use_reserve(is_needed);
+    }
+
+    /// The log or the state machines ran out of room, or have room again.
+    pub(crate) fn on_room_changed(&mut self) {
+        let is_stopped = self.full.log || self.full.store || self.full.floor;
+        let is_full = is_stopped || self.full.uses_reserve;
+        match (self.shared.disk_full.swap(is_full, Relaxed), is_full) {
+            (false, true) => {
+                let reserve = self.room.reserve_bytes() >> 20;
+                let what = format!(
+                    "the data directory has no room: less than {reserve} MiB are free on its disk, a quota is used up, or \
+                     too many files are open"
+                );
+                kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::DiskFull, what).report());
+            }
+            (true, false) => kotoba_runtime::info!("there is room on the disk again"),
+            _ => {}
+        }
+        if std::mem::replace(&mut self.full.is_stopped, is_stopped) != is_stopped {
+            self.shared.disks.set_stopped(is_stopped);
+            self.step(NodeInput::DiskFull(is_stopped));
+        }
+    }
+}

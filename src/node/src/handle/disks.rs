@@ -1,0 +1,74 @@
+//! What this node knows of the members' disks.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use kotoba_consensus::{
+    placement::{PartitionId, capacity::Capacities},
+    raft::PeerId,
+};
+use kotoba_rpc::error::{ClusterError, DISKS_FULL, ErrorCode};
+
+use super::Shared;
+
+#[derive(Debug, Default)]
+pub struct Disks {
+    /// This node's log or applier waits for room.
+    is_stopped: AtomicBool,
+    /// Whether some members go on from their reserves.
+    is_short: AtomicBool,
+    /// The reports, and those members.
+    known: Mutex<(Capacities, BTreeSet<PeerId>)>,
+}
+
+impl Disks {
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Relaxed)
+    }
+
+    pub(crate) fn set_stopped(&self, is_stopped: bool) {
+        self.is_stopped.store(is_stopped, Relaxed);
+    }
+
+    pub(crate) fn publish(&self, capacities: Capacities, on_reserve: BTreeSet<PeerId>) {
+        self.is_short.store(!on_reserve.is_empty(), Relaxed);
+        *self.known() = (capacities, on_reserve);
+    }
+
+    pub fn capacities(&self) -> Capacities {
+        self.known().0.clone()
+    }
+
+    fn known(&self) -> MutexGuard<'_, (Capacities, BTreeSet<PeerId>)> {
+        self.known.lock().expect("no holder of this lock panics")
+    }
+}
+
+impl Shared {
+    /// Refuses new data for a partition of which a replica goes on from its disk's reserve.
+    pub fn check_room(&self, partition: PartitionId) -> Result<(), ClusterError> {
+        if !self.disks.is_short.load(Relaxed) {
+            return Ok(());
+        }
+        let (meta, on_reserve) =
+            (self.meta.read().expect("no holder of this lock panics").clone(), self.disks.known().1.clone());
+        let is_holder = |peer: &PeerId| {
+            meta.map.partition(partition).is_some_and(|group| group.living_at(*peer).is_some())
+        };
+        if !on_reserve.iter().any(is_holder) {
+            return Ok(());
+        }
+        let nodes = Vec::from_iter(
+            on_reserve.iter().filter_map(|peer| Some(meta.members.get(peer)?.node.0.as_str())),
+        )
+        .join(", ");
+        let what =
+            format!("the disks of {nodes} {DISKS_FULL}; reads, backup, retention and adding a node work");
+        Err(ClusterError::new(ErrorCode::DiskFull, what))
+    }
+}

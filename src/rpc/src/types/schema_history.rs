@@ -1,0 +1,92 @@
+//! Earlier indexes and constraints, so that a restore to a point in time has the schema of that time.
+//!
+//! What a name stands for is recorded before each change of it. That record is true whether the change then succeeds or not.
+
+use std::collections::BTreeSet;
+
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::catalogue::Catalogue;
+use crate::error::{ClusterError, ErrorCode};
+
+/// The history travels with the registers.
+const RECORDS_MAX: usize = 1024;
+
+/// The value of its register.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SchemaHistory {
+    /// All changes from this timestamp on are recorded. `None`: none is.
+    complete_from: Option<Timestamp>,
+    records: Vec<Record>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    timestamp: Timestamp,
+    name: String,
+    /// A catalogue of what had the name then.
+    definition: Vec<u8>,
+}
+
+impl SchemaHistory {
+    /// Reads the register, which is empty until it is set.
+    pub fn decode(bytes: &[u8]) -> Result<Self, ClusterError> {
+        let unreadable =
+            |_| ClusterError::new(ErrorCode::Internal, "the history of the schema cannot be read");
+        if bytes.is_empty() { Ok(Self::default()) } else { postcard::from_bytes(bytes).map_err(unreadable) }
+    }
+
+    /// The register's value.
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("plain data always encodes")
+    }
+
+    /// Records the names that are about to be created or dropped, and forgets what is below the horizon.
+    pub fn record(
+        &mut self,
+        current: &Catalogue,
+        next: &Catalogue,
+        timestamp: Timestamp,
+        horizon: Timestamp,
+    ) {
+        let is_pristine = *current == Catalogue::default();
+        let complete_from =
+            self.complete_from.get_or_insert(if is_pristine { Timestamp::ZERO } else { timestamp });
+        for name in names(current).symmetric_difference(&names(next)) {
+            let mut definition = Catalogue { version: 0, spread: 0, ..current.clone() };
+            retain(&mut definition, |own| own == *name);
+            self.records.push(Record {
+                timestamp,
+                name: (*name).to_owned(),
+                definition: definition.encode(),
+            });
+        }
+        let expired = self.records.iter().take_while(|record| record.timestamp < horizon).count();
+        for record in self.records.drain(..expired.max(self.records.len().saturating_sub(RECORDS_MAX))) {
+            *complete_from = record.timestamp.including();
+        }
+    }
+
+    /// Takes a catalogue and this history back to a timestamp. Returns whether the schema of that time is known.
+    pub fn rewind(&mut self, catalogue: &mut Catalogue, to: Timestamp) -> Result<bool, ClusterError> {
+        let is_known = self.complete_from.map_or(*catalogue == Catalogue::default(), |from| from <= to);
+        while let Some(record) = self.records.pop_if(|record| record.timestamp >= to) {
+            let earlier = Catalogue::decode(&record.definition)?;
+            retain(catalogue, |name| name != record.name);
+            catalogue.rules.extend(earlier.rules);
+            catalogue.search_indexes.extend(earlier.search_indexes);
+        }
+        Ok(is_known)
+    }
+}
+
+fn names(catalogue: &Catalogue) -> BTreeSet<&str> {
+    let rules = catalogue.rules.iter().map(|rule| rule.name.as_str());
+    rules.chain(catalogue.search_indexes.iter().map(|index| &*index.name)).collect()
+}
+
+fn retain(catalogue: &mut Catalogue, is_kept: impl Fn(&str) -> bool) {
+    catalogue.rules.retain(|rule| is_kept(&rule.name));
+    catalogue.search_indexes.retain(|index| is_kept(&index.name));
+}

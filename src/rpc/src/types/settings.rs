@@ -1,0 +1,147 @@
+//! Settings of the whole cluster, which the meta group keeps. They let an upgraded cluster keep the defaults that it had.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::{Register, Registers, absence};
+
+use crate::error::{ClusterError, ErrorCode};
+
+const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
+const REBUILD_AFTER: &str = "rebuild_after";
+/// The ids of the clusters whose backups this one descends from. It is no admin's to change.
+const RESTORED_FROM: &str = "restored_from";
+const ANCESTORS_MAX: usize = 16;
+
+/// The names of the settings, and their defaults.
+pub const SETTINGS: [(&str, &str); 2] = [(DEFER_UNIQUENESS, "false"), (REBUILD_AFTER, "5m")];
+
+/// A node's value of a cluster setting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Setting<T> {
+    /// The node follows the cluster.
+    #[default]
+    Cluster,
+    /// The node has a value of its own.
+    Node(T),
+}
+
+impl<T> Setting<T> {
+    /// The node's value, or else the cluster's.
+    pub fn or_cluster(self, cluster: impl FnOnce() -> T) -> T {
+        match self {
+            Self::Cluster => cluster(),
+            Self::Node(value) => value,
+        }
+    }
+}
+
+/// The settings that differ from their defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterSettings(BTreeMap<String, String>);
+
+impl ClusterSettings {
+    /// Those in force. The levels of release f32e9b9 have no register for them, and imply its defaults.
+    pub fn at_level(level: FeatureLevel, registers: &Registers) -> Self {
+        Self::decode(if level.is_of_release_0_2() {
+            Registers::SETTINGS_OF_0_2
+        } else {
+            registers.get(Register::Settings)
+        })
+    }
+
+    /// Reads the register.
+    pub fn decode(bytes: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(bytes);
+        let pairs = text.lines().filter_map(|line| line.split_once('='));
+        Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// The register's value.
+    pub fn encode(&self) -> Vec<u8> {
+        self.0.iter().flat_map(|(name, value)| [name, "=", value, "\n"]).collect::<String>().into()
+    }
+
+    /// The value of a setting.
+    pub fn get(&self, name: &str) -> &str {
+        let default = SETTINGS.iter().find(|(known, _)| *known == name).map_or("", |(_, default)| default);
+        self.0.get(name).map_or(default, String::as_str)
+    }
+
+    /// Changes a setting. `None` restores its default.
+    pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
+        let value = value.map(str::trim);
+        let problem = match (name, value) {
+            (DEFER_UNIQUENESS | REBUILD_AFTER, None) => return Ok(_ = self.0.remove(name)),
+            (DEFER_UNIQUENESS, Some(value @ ("true" | "false"))) => {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (REBUILD_AFTER, Some(value)) if !value.contains('\n') && parse_rebuild_delay(value).is_ok() => {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (DEFER_UNIQUENESS, _) => format!("{name} is true or false"),
+            (REBUILD_AFTER, _) => {
+                format!("{name} is a time of at least {:?}, such as '5m', or 'off'", absence::DELAY_MIN)
+            }
+            _ => format!("there is no setting {name:.100}: CALL db.settings() lists them"),
+        };
+        Err(ClusterError::new(ErrorCode::Statement, problem))
+    }
+
+    /// Whether a driver's transaction may have duplicates until it commits.
+    pub fn defers_uniqueness(&self) -> bool {
+        self.get(DEFER_UNIQUENESS) == "true"
+    }
+
+    /// How long a node may be missing before its replicas are rebuilt. `None`: for ever.
+    pub fn rebuild_after(&self) -> Option<Duration> {
+        parse_rebuild_delay(self.get(REBUILD_AFTER)).unwrap_or(Some(absence::DELAY))
+    }
+
+    /// Whether this cluster descends from a backup of that one.
+    pub fn is_restored_from(&self, cluster: &str) -> bool {
+        self.get(RESTORED_FROM).split_whitespace().any(|ancestor| ancestor == cluster)
+    }
+
+    /// Notes the cluster whose backup is restored.
+    pub fn add_ancestor(&mut self, cluster: &str) {
+        let ancestors = cluster.split_whitespace().chain(self.get(RESTORED_FROM).split_whitespace());
+        self.0.insert(RESTORED_FROM.into(), Vec::from_iter(ancestors.take(ANCESTORS_MAX)).join(" "));
+    }
+}
+
+/// Reads a delay, or `off`.
+pub fn parse_rebuild_delay(text: &str) -> Result<Option<Duration>, ClusterError> {
+    match humantime::parse_duration(text) {
+        Ok(delay) if delay >= absence::DELAY_MIN => Ok(Some(delay)),
+        _ if text == "off" => Ok(None),
+        _ => {
+            let what = format!(
+                "--rebuild-after is {text:?}: give a duration of at least {:?}, such as 5m, or off",
+                absence::DELAY_MIN
+            );
+            Err(ClusterError::new(ErrorCode::Usage, what))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_cluster_keeps_its_defaults_until_they_are_changed() {
+        let of = |level| ClusterSettings::at_level(level, &Registers::default());
+        let (new, mut old) = (of(FeatureLevel::CHANGE_ROWS), of(FeatureLevel::RELEASE_0_2));
+        assert_eq!((new.defers_uniqueness(), new.rebuild_after()), (false, Some(absence::DELAY)));
+        assert_eq!((old.defers_uniqueness(), old.rebuild_after()), (true, None));
+        assert_eq!(old.encode(), Registers::SETTINGS_OF_0_2);
+        for (name, value) in
+            [(REBUILD_AFTER, "0s"), (REBUILD_AFTER, "1s\n1s"), (DEFER_UNIQUENESS, "1"), (RESTORED_FROM, "a")]
+        {
+            assert!(old.set(name, Some(value)).is_err(), "{name}={value}");
+        }
+        SETTINGS.iter().for_each(|(name, _)| old.set(name, None).unwrap());
+        assert_eq!(old, new);
+    }
+}

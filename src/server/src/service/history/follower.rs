@@ -1,0 +1,131 @@
+//! Streams the change feed to one gRPC client, within the node's memory budget.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use kotoba_db_cluster_proto::v1;
+use kotoba_graph::history::{ChangeEvent, FeedPosition};
+use kotoba_rpc::{
+    error::ClusterError,
+    wire::{errors, statements::datum},
+};
+use kotoba_session::{
+    TransactionManager,
+    history::{
+        feed::{CHANGE_COLUMNS, FeedReader, change_row},
+        point_in_time,
+    },
+    supervision::reservation::Reservation,
+};
+use prost::Message as _;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, timeout},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+/// The pause before a follower looks for further changes, and between two responses without any.
+const POLL: Duration = Duration::from_millis(40);
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long a client may take no response before what was read ahead for it is dropped.
+const STALL_MAX: Duration = Duration::from_secs(1);
+/// The encoded changes of a response, unless it has only one. Clients accept 4 MiB by default.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+/// The memory of a response on its way, as a multiple of its encoded size.
+const RESPONSE_COPIES: usize = 3;
+/// Responses that the channel and the transport hold for a client that does not read.
+const RESPONSES_UNDER_WAY: usize = 2;
+
+/// The responses from a position on.
+pub(super) fn start(
+    manager: Arc<TransactionManager>,
+    position: FeedPosition,
+    follows: bool,
+) -> ReceiverStream<Result<v1::ChangesResponse, Status>> {
+    let (responses, stream) = mpsc::channel(1);
+    let (feed, events, sent, sent_at) = Default::default();
+    let mut follower = Follower { manager, position, feed, events, sent, follows, sent_at };
+    kotoba_runtime::spawn(async move {
+        loop {
+            let room = if let Ok(room) = timeout(STALL_MAX, responses.reserve()).await {
+                room
+            } else {
+                (follower.feed, follower.events) = Default::default();
+                responses.reserve().await
+            };
+            let Ok(room) = room else { return };
+            let response = tokio::select! {
+                biased;
+                () = responses.closed() => return,
+                response = follower.next() => response,
+            };
+            let is_last = response.as_ref().map_or(true, |response| response.caught_up && !follows);
+            room.send(response.map_err(|error| errors::status(&error)));
+            if is_last {
+                return;
+            }
+        }
+    });
+    ReceiverStream::new(stream)
+}
+
+/// One client's place in the feed.
+struct Follower {
+    manager: Arc<TransactionManager>,
+    /// Behind the last change that was sent.
+    position: FeedPosition,
+    feed: Option<FeedReader>,
+    /// What is left of the feed's last page.
+    events: VecDeque<ChangeEvent>,
+    sent: VecDeque<Reservation>,
+    follows: bool,
+    sent_at: Option<Instant>,
+}
+
+impl Follower {
+    async fn next(&mut self) -> Result<v1::ChangesResponse, ClusterError> {
+        let (cluster, mut changes, mut bytes) = (self.manager.cluster_id(), Vec::new(), 0);
+        let memory = loop {
+            let feed = match &mut self.feed {
+                Some(feed) => feed,
+                none => none.insert(self.manager.follow_feed(self.position).await?),
+            };
+            if self.events.is_empty() {
+                self.events = feed.next_page().await?.into();
+            }
+            if self.events.is_empty() {
+                (self.position, self.feed) = (feed.position, None);
+                if self.follows && self.sent_at.is_some_and(|at| at.elapsed() < HEARTBEAT) {
+                    sleep(POLL).await;
+                    continue;
+                }
+                break None;
+            }
+            let anchors = self.manager.anchors().await;
+            while let Some(event) = self.events.front() {
+                let fields = CHANGE_COLUMNS.iter().zip(change_row(event, &cluster, &anchors)?);
+                let change = v1::DatumMap {
+                    entries: fields.map(|(name, value)| ((*name).to_owned(), datum(&value))).collect(),
+                };
+                let size = change.encoded_len();
+                if bytes + size > RESPONSE_BYTES_MAX && !changes.is_empty() {
+                    break;
+                }
+                (self.position, bytes) = (event.position, bytes + size);
+                changes.push(change);
+                self.events.pop_front();
+            }
+            break Some(feed.reserve(RESPONSE_COPIES * bytes)?);
+        };
+        if self.sent.len() == RESPONSES_UNDER_WAY || memory.is_none() {
+            self.sent.pop_front();
+        }
+        self.sent.extend(memory);
+        self.sent_at = Some(Instant::now());
+        Ok(v1::ChangesResponse {
+            caught_up: changes.is_empty(),
+            changes,
+            cursor: point_in_time::cursor(self.position, &cluster),
+        })
+    }
+}

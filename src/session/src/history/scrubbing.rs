@@ -1,0 +1,88 @@
+//! Waits until the nodes have removed erased data from their memory and files.
+
+use std::{
+    sync::{Arc, Weak, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use kotoba_consensus::raft::PeerId;
+use kotoba_rpc::error::ClusterError;
+use kotoba_txn::Timestamp;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    TransactionManager,
+    calls::{Call, Reply},
+    supervision::activity::{Abort, Activity},
+};
+
+/// How often the members are asked whether they are done, and how long one is waited for that does not answer.
+const POLL: Duration = Duration::from_millis(100);
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// Transactions that may still read erased data, each with its version of the projection.
+#[derive(Debug)]
+pub struct ProjectionReaders(Vec<(Weak<Activity>, u64)>);
+
+impl ProjectionReaders {
+    /// Whether all have let go of their versions. With `aborts`, the others are aborted.
+    pub fn have_ended(&self, aborts: bool) -> bool {
+        let mut left = self.0.iter().filter_map(|(activity, version)| {
+            activity.upgrade().filter(|activity| {
+                activity.projection_version.load(Ordering::Relaxed) == *version
+                    && !activity.is_erasing.load(Ordering::Relaxed)
+            })
+        });
+        if aborts {
+            left.by_ref().for_each(|activity| _ = activity.terminate(Abort::Erased));
+        }
+        left.next().is_none()
+    }
+}
+
+impl TransactionManager {
+    /// Waits until all members have removed erased data from their files. Returns those that have not.
+    pub(super) async fn await_scrubbed(&self, wait: Duration) -> Result<Vec<String>, ClusterError> {
+        let (erased, began, meta) = (self.retention()?.erased, Instant::now(), self.router.handle.meta());
+        let waiting = meta.active().map(|(peer, member)| async move {
+            let mut heard = began;
+            loop {
+                match self.scrubbed_at(peer).await {
+                    Some(scrubbed) if scrubbed >= erased => return None,
+                    Some(_) => heard = Instant::now(),
+                    None => {}
+                }
+                if began.elapsed() >= wait || heard.elapsed() >= SILENCE_MAX {
+                    return Some(member.node.0.clone());
+                }
+                sleep(POLL).await;
+            }
+        });
+        Ok(join_all(Vec::from_iter(waiting)).await.into_iter().flatten().collect())
+    }
+
+    /// The transactions that hold a projection now.
+    pub fn projection_readers(&self) -> ProjectionReaders {
+        let reader = |(_, activity): (u64, Arc<Activity>)| {
+            let version = activity.projection_version.load(Ordering::Relaxed);
+            (version > 0).then(|| (Arc::downgrade(&activity), version))
+        };
+        ProjectionReaders(self.registry.all().filter_map(reader).collect())
+    }
+
+    /// The last erasure that this node has removed from its files.
+    pub fn scrubbed(&self) -> Timestamp {
+        Timestamp(self.router.handle.shared.scrubbed.load(Ordering::Acquire))
+    }
+
+    async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {
+        if peer == self.peer() {
+            return Some(self.scrubbed());
+        }
+        match self.call(peer, || Call::Scrubbed, SILENCE_MAX).await {
+            Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
+            _ => None,
+        }
+    }
+}
