@@ -3,7 +3,7 @@
 use kotoba_db_cluster::{
     graph::{Cid, GraphError, mvcc::ReadRequest},
     raft::Index,
-    txn::{Outcome, Timestamp},
+    txn::Outcome,
 };
 
 use super::timestamps;
@@ -65,7 +65,7 @@ fn commit(world: &mut World, partition: usize) -> Verdict {
         world.situations.count(Situation::RefusedAsOver);
     }
     ensure!(
-        clock <= issued,
+        clock <= issued.stride_end(),
         Invariant,
         "partition {partition} has clock {clock}, and the oracle is at {issued}"
     );
@@ -109,7 +109,7 @@ fn apply(world: &mut World, partition: usize, replica: usize, index: usize) -> V
         let number = world.choices.one_of(
             Topic::ReadMode,
             2,
-            &[read.timestamp, Timestamp(world.oracle.highest.0 + 1)],
+            &[read.timestamp, world.oracle.highest.stride_end().including()],
         );
         state.replicas[replica].race_next_batch(ReadRequest {
             timestamp: number,

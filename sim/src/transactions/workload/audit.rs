@@ -21,7 +21,7 @@ use crate::{
 
 pub(super) async fn run(client: &Client) {
     client.next_turn();
-    let (sim, highest) = (&client.sim, client.sim.with(|world| world.oracle.highest.0));
+    let (sim, highest) = (&client.sim, client.sim.with(|world| world.oracle.highest.stride_end().0));
     for partition in client.partitions() {
         let mut timestamps: [_; REPLICAS] = [highest + 1, 1 + client.below(highest as usize) as u64];
         timestamps.rotate_left(client.below(REPLICAS));

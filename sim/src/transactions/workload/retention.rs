@@ -87,8 +87,10 @@ pub(super) async fn collect(client: &Client) {
 /// Reads all partitions at a timestamp between the horizon and the present, or just outside. The checker compares what it finds.
 async fn read_past(client: &Client) {
     let (sim, now) = (&client.sim, timestamps::allocate(&client.sim).await.through);
-    let lowest = sim.with(|world| world.retention.horizon().0.saturating_sub(3).max(1));
-    let timestamp = Timestamp(lowest + client.below((now.0 + 3).saturating_sub(lowest) as usize + 1) as u64);
+    let margin = 3 * Timestamp::STRIDE;
+    let lowest = sim.with(|world| world.retention.horizon().0.saturating_sub(margin).max(1));
+    let timestamp =
+        Timestamp(lowest + client.below((now.0 + margin).saturating_sub(lowest) as usize + 1) as u64);
     // The horizon may pass a reader at any moment, so the partitions must refuse an expired one by themselves.
     if sim.with(|world| world.retention.check(timestamp, now)) == Err(Unreadable::Future) {
         return;

@@ -77,7 +77,8 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
         faults::stall(sim).await;
     }
     // The receiving node may know a higher timestamp than the client.
-    let after = if client.chance(300) { sim.with(|world| world.oracle.highest) } else { client.seen.get() };
+    let at_node = if client.chance(300) { sim.with(|world| world.oracle.highest) } else { Timestamp::ZERO };
+    let after = at_node.max(client.seen.get());
     let Report { number: timestamp, change, .. } = submit(client, id, &single, after).await;
     // A transaction may have deleted the target without seeing the edge.
     if let Some((node, generation)) = target
