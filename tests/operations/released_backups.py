@@ -57,8 +57,8 @@ def fill(address, directory):
     run(TODAY, address, "import", directory / "edges.txt")
 
 
-def round_trip(client, address, backup, *restorers):
-    run(client, address, "backup", backup)
+def round_trip(client, address, backup, *restorers, flags=()):
+    run(client, address, "backup", backup, *flags)
     for program in client, *restorers:
         with cluster(program, 1, offset=4, backup=backup) as (restored, _):
             assert export(restored) == export(address) != [], (client, program)
@@ -79,6 +79,7 @@ for count in 1, 3, 4:
         run(TODAY, address, "query", "CREATE CONSTRAINT FOR (n:L) REQUIRE n.on IS UNIQUE")
         round_trip(SECOND, address, directory / "labelled", TODAY)
         round_trip(THIRD, address, directory / "third", TODAY)
+        round_trip(TODAY, address, directory / "level-9", THIRD, flags=["--feature-level=9"])
     for server in FIRST, SECOND, THIRD:
         with cluster(server, count) as (address, directory):
             fill(address, directory)
