@@ -1,7 +1,7 @@
 //! What a failed attempt means: whether to go on, and what to say when time is up.
 
 use kotoba_rpc::{
-    error::{ClusterError, Effect, ErrorCode, Retry, perhaps_done},
+    error::{ClusterError, DISKS_FULL, Effect, ErrorCode, Retry, perhaps_done},
     net::failure::{DeliveryState, from_status, how_far},
     wire::errors::CODE_KEY,
 };
@@ -100,7 +100,7 @@ impl Trace {
         }
         match &self.last {
             Some(error @ (ClusterError::NoLeader | ClusterError::Busy(_))) => error.clone(),
-            Some(error) if is_shut_out(error) => error.clone(),
+            Some(error) if is_shut_out(error) || error.what().contains(DISKS_FULL) => error.clone(),
             _ => {
                 let what = format!("no node took the request within {seconds:.1} s: {last}");
                 ClusterError::new(ErrorCode::Unavailable, what)

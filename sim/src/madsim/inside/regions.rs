@@ -305,7 +305,8 @@ impl Stage<'_> {
             // Every five seconds the oracle reserves timestamps. That entry lifts the fence, and one or two reads go without.
             quiet.sort_unstable();
             self.figure("  strong, quiet graph: p85", quiet[quiet.len() * 85 / 100], way..way + SLACK)?;
-            self.figure("  the longest of them", quiet[quiet.len() - 1], way..2 * way + SLACK)?;
+            // Such a read takes a timestamp and a round. Between them it waits if the projection is fetching a new fence's timestamp.
+            self.figure("  the longest of them", quiet[quiet.len() - 1], way..3 * way + SLACK)?;
             self.figure("  after its first write", first, way..3 * way + SLACK)?;
         }
         Ok(())
