@@ -140,9 +140,9 @@ fn a_marked_directory_says_so_and_is_the_same_otherwise() {
     // The cluster is written by one who opened the directory before it was marked.
     let genesis = genesis_with(&identity);
     let membership = identity.found(genesis).expect("founds").clone();
-    assert_eq!(format(), 9);
+    assert_eq!(format(), 10);
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("changes nothing");
-    assert_eq!(format(), 9);
+    assert_eq!(format(), 10);
     let again = Identity::open(dir.path(), &node("n1")).expect("opens");
     assert_eq!((again.incarnation(), again.membership()), (identity.incarnation(), Some(&membership)));
 }
