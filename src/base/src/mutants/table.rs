@@ -787,4 +787,20 @@ mutants! {
         "lost payloads, and then a removal and an append of that group in one flush";
     M385 Node Liveness "a restarted statement reports its conflict without its writes, so reads of the key never queue",
         "a key that is hot already, and transactions that read it in one statement and write it in the next";
+    M386 Node Safety "a statement that writes may erase, and is retried",
+        "an erasure of the first match, and a write that conflicts with it";
+    M387 Node Safety "a revert of one timestamp undoes all commits that share it",
+        "a one-phase commit, and another client's write before the next timestamp";
+    M388 Node Safety "a snapshot moves after a statement that left no read set",
+        "a transaction that reads its timestamp, and then scans a projection that has passed it";
+    M389 Node Safety "a rebuild ignores the room on the disks",
+        "a dead member, and another whose disk cannot take its replica";
+    M390 Node Safety "an erasure that has begun fails with an error that clients retry",
+        "an erasure of the first match, and a partition without a leader after its first entry";
+    M391 Node Safety "an edge to a deleted node keeps its type and property keys in use",
+        "a single write that deletes the end node of the last edge with a name";
+    M392 Node Safety "a member that has not reported its disk has room",
+        "a rebuild that waits, and a restart or a broken connection";
+    M393 Node Safety "a tombstone is purged without the edges of its node",
+        "a single write that deletes a node with an edge, a short retention, and the same node again";
 }

@@ -132,7 +132,9 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
             }
             let writes = binder.plan.iter().any(Operator::writes);
             let erases = operators(&binder.plan).any(Operator::erases);
-            if erases && operators(&binder.plan).any(|operator| operator.effect() == Effect::Write) {
+            let has_writes = || operators(&binder.plan).any(|operator| operator.effect() == Effect::Write);
+            let erases = erases && !(mutant!(M386) && has_writes());
+            if erases && has_writes() {
                 let message = "db.erase cannot be rolled back, so its statement may not write: commit the writes first, then erase";
                 return Err(Error::syntax("InvalidClauseComposition", query.at, message));
             }

@@ -92,6 +92,10 @@ enum Stage {
 }
 
 impl Erasure {
+    fn new(memory: Reservation) -> Self {
+        Self { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory }
+    }
+
     fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
         let calls = self.calls.iter().filter(|(request, _)| request.keeps_current == keeps_current);
         calls.flat_map(|(_, survey)| &survey.entities).copied().collect()
@@ -117,9 +121,7 @@ impl TransactionManager {
         transaction.scope = Scope::Autocommit;
         transaction.only_reads();
         transaction.attach_projection(statement).await?;
-        let memory = transaction.page_memory();
-        transaction.effects().erasure =
-            Some(Erasure { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory });
+        transaction.effects().erasure = Some(Erasure::new(transaction.page_memory()));
         let run = async |transaction: Transaction| {
             let cursor = statement.run(transaction, parameters.clone(), context.clone()).await?;
             Buffer::fill(cursor, activity).await
@@ -138,7 +140,7 @@ impl TransactionManager {
             // A client that ran the statement again might erase other entities.
             let message =
                 format!("The erasure has begun: to complete it, erase {named} again. {}", error.message);
-            if activity.is_erasing.load(Ordering::Relaxed) {
+            if activity.is_erasing.load(Ordering::Relaxed) && !mutant!(M390) {
                 Failure { code: UNKNOWN_OUTCOME, message }.into()
             } else {
                 error
@@ -278,6 +280,10 @@ impl Transaction {
         let outside = || {
             refusal("db.erase cannot be rolled back: run it as a statement of its own, outside a transaction")
         };
+        let is_unrehearsed = mutant!(M386) && self.is_autocommit() && self.effects().erasure.is_none();
+        if is_unrehearsed {
+            self.effects().erasure = Some(Erasure::new(self.page_memory()));
+        }
         let mut erasure = self.effects().erasure.take().ok_or_else(outside)?;
         let manager = Arc::clone(&self.manager);
         let survey = match (erasure.calls.remove(&request), &erasure.stage) {
@@ -295,7 +301,7 @@ impl Transaction {
             vec![count(survey.nodes), count(survey.edges), Value::List(Arc::new(survey.unknown.clone()))];
         erasure.calls.insert(request, survey);
         erasure.wait = erasure.wait.max(wait);
-        if matches!(erasure.stage, Stage::Due) {
+        if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             manager.erase(&self.activity, &erasure).await?;
             erasure.stage = Stage::Done(manager.await_scrubbed(erasure.wait).await?);
         }

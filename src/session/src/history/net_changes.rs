@@ -134,7 +134,9 @@ impl Transaction {
                     "the history has no change of {commit}: db.changes lists the commits"
                 )));
             }
-            Selection::Range(_) if commits.len() > 1 => return Err(shared_timestamp(range.start, &commits)),
+            Selection::Range(_) if commits.len() > 1 && !mutant!(M387) => {
+                return Err(shared_timestamp(range.start, &commits));
+            }
             _ => {}
         }
         // A single write deletes a node's edges without versions.

@@ -395,7 +395,7 @@ impl Transaction {
             return true;
         }
         // A statement can observe what leaves no trace here: a timestamp, or a search without hits.
-        let has_read_nothing = self.statements == 0
+        let has_read_nothing = (self.statements == 0 || mutant!(M388))
             && self.reads.keys.is_empty()
             && (self.admitted.is_empty() || self.is_shared_snapshot());
         // An explicit transaction keeps the snapshot of its beginning wherever the store is quick enough.
