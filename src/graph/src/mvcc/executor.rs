@@ -93,9 +93,9 @@ type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreE
 impl Executor<'_> {
     fn find(&mut self) -> Result<(), StoreError> {
         let (look, hints) = (self.look, self.hints);
-        if let Some(names) = &hints.names {
+        if let Some((names, edges)) = &hints.names {
             self.answer.names = names.clone();
-            return Ok(());
+            return edges.iter().try_for_each(|edge| self.push(0, edge, Vec::new()));
         }
         match look.question {
             ReadOp::Nodes(nodes) => {
@@ -260,6 +260,7 @@ impl Executor<'_> {
         let (block, marks) =
             Block::decode_with_marks(&stored.block).map_err(|_| StoreError::Damaged("a block"))?;
         let names = &mut self.answer.names;
+        let known = names.labels.len() + names.properties.len();
         if stored.head.target.is_some() {
             let (_, label, _) = rows::parse_edge_key(&stored.key)?;
             if !names.labels.contains(label) {
@@ -268,6 +269,9 @@ impl Executor<'_> {
         }
         names.labels.extend(marks.labels);
         names.properties.extend(block.into_properties().into_keys());
+        if stored.head.target.is_some() && names.labels.len() + names.properties.len() > known {
+            self.push(0, stored, Vec::new())?;
+        }
         Ok(())
     }
 

@@ -52,7 +52,8 @@ pub enum ReadOp {
     In(Ends),
     /// The record of a transaction whose primary is this partition.
     Record(Attempt),
-    /// The labels and property names of live nodes, or of live edges.
+    /// The labels and property names of live nodes, or of edges with live sources. For each name of edges the response has one
+    /// that has it, without its block: only the reader can tell whether its target is live. Released nodes send none.
     Names {
         /// Edges, not nodes.
         of_edges: bool,
@@ -195,7 +196,9 @@ impl ReadResponse {
             return [0; 16];
         }
         let mut hasher = blake3::Hasher::new();
-        for Found { of, identity, version, deleted, .. } in &self.found {
+        // Which edge has a name is no part of the result.
+        let found = if self.names == Names::default() { &self.found[..] } else { &[] };
+        for Found { of, identity, version, deleted, .. } in found {
             let version = if mutant!(M263) { identity } else { version };
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
         }
@@ -254,8 +257,8 @@ pub(crate) struct Hints {
     pub(super) lacking: Vec<bool>,
     /// For each filter of the operation, the only node that may have an index row for it.
     pub(super) only: Vec<Option<Identity>>,
-    /// The requested names.
-    pub(super) names: Option<Names>,
+    /// The requested names, and for each name of edges one that has it.
+    pub(super) names: Option<(Names, Vec<crate::stored::Stored>)>,
     /// The keys of all change rows that the read covers, and perhaps of some that the view lacks.
     pub(super) changes: Option<Vec<Vec<u8>>>,
 }

@@ -1,5 +1,7 @@
 //! A watched store beside plain looks at its rows, through random histories.
 
+use std::collections::BTreeSet;
+
 use kotoba_txn::{Attempt, Holder, Timestamp};
 
 use super::*;
@@ -151,7 +153,16 @@ proptest! {
                 for reader in [number + 1, number / 2] {
                     let plain = history.plain(question, reader);
                     prop_assert!(!history.store.finds_nothing(GROUP, question, Timestamp(u64::MAX)) || plain == ReadResponse::default());
-                    prop_assert_eq!(history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap(), plain);
+                    let mut cached = history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap();
+                    if matches!(question, ReadOp::Names { of_edges: true }) {
+                        // Any edge with a name may stand for it.
+                        for response in [&cached, &plain] {
+                            let types = response.found.iter().map(|found| found.edge.clone().unwrap().label);
+                            prop_assert_eq!(&types.collect::<BTreeSet<_>>(), &plain.names.labels);
+                        }
+                        cached.found.clone_from(&plain.found);
+                    }
+                    prop_assert_eq!(cached, plain);
                 }
                 prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
             }

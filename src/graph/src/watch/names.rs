@@ -137,36 +137,36 @@ impl NameCatalogue {
         self.unread == [None, None] && self.clock < number && self.bearers.len() < bound!(NAMES_MAX, 4)
     }
 
-    /// The names at a timestamp that the catalogue covers. `None`: one of them has no known bearer.
+    /// The names at a timestamp that the catalogue covers, and for edges their bearers. `None`: a name has no known bearer.
     pub(super) fn names(
         &self,
         view: &dyn ReadView,
         group: GroupId,
         number: Timestamp,
         of_edges: bool,
-    ) -> Result<Option<Names>, StoreError> {
+    ) -> Result<Option<(Names, Vec<Stored>)>, StoreError> {
         let moment = MvccReader::new(view, group, number)?;
-        let bears = |key: &Vec<u8>, name: &Name| -> Result<bool, StoreError> {
+        let bearer = |key: &Vec<u8>, name: &Name| -> Result<Option<Stored>, StoreError> {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?;
             let now = Stored::edge_at(Cid::from_digest(*identity), key.clone(), |key| view.get(key))?;
-            let Some(seen) = now.map_or(Ok(None), |now| moment.seen(now))? else { return Ok(false) };
+            let Some(seen) = now.map_or(Ok(None), |now| moment.seen(now))? else { return Ok(None) };
             if let Some(ends) = seen.head.target {
                 let source = moment.node(rows::parse_edge_key(key)?.0)?;
                 if source.and_then(|source| source.head.living()) != Some(ends.source_generation) {
-                    return Ok(false);
+                    return Ok(None);
                 }
             }
-            Ok(names_of(key, &seen.block)?.iter().any(|(borne, _)| borne == name))
+            Ok(names_of(key, &seen.block)?.iter().any(|(borne, _)| borne == name).then_some(seen))
         };
-        let mut names = Names::default();
+        let (mut names, mut edges) = (Names::default(), Vec::new());
         for (name, [first, last]) in self.bearers.iter().filter(|(name, _)| name.of_edges == of_edges) {
-            if !bears(first, name)? && !bears(last, name)? {
-                return Ok(None);
-            }
+            let found = bearer(first, name)?.map_or_else(|| bearer(last, name), |found| Ok(Some(found)))?;
+            let Some(found) = found else { return Ok(None) };
+            edges.extend(of_edges.then_some(found));
             let sort = if name.is_label { &mut names.labels } else { &mut names.properties };
             sort.insert(name.text.clone());
         }
-        Ok(Some(names))
+        Ok(Some((names, edges)))
     }
 }
 

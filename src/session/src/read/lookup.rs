@@ -11,7 +11,7 @@ use kotoba_graph::{
     Cid,
     mvcc::{Found, Identity, ReadOp, ReadResponse},
 };
-use kotoba_query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId, Schema};
+use kotoba_query::{Monitor as _, Node, NodeFilter, NodeId, Relationship, RelationshipId};
 use kotoba_rpc::error::ClusterError;
 
 use super::requests::{Blocks, NAMED_MAX, PartitionRead};
@@ -169,7 +169,7 @@ impl Transaction {
                         found[of].push(node);
                     }
                 }
-                requests = rest_of(requests, answers);
+                requests = rest_of(requests, &answers);
             }
         }
         for (found, filter) in found.iter_mut().zip(filters) {
@@ -177,37 +177,6 @@ impl Transaction {
             memory.add(size_of_val(&found[..])).map_err(cluster_error)?;
         }
         Ok(found)
-    }
-
-    /// The names of all labels, types and properties.
-    pub(crate) async fn names(&mut self) -> Result<Schema, ClusterError> {
-        let mut schema = Schema::default();
-        for of_edges in [false, true] {
-            // The first such request makes a partition read many rows.
-            let all = self.everywhere(ReadOp::Names { of_edges });
-            for mut requests in all.chunks(16).map(<[PartitionRead]>::to_vec) {
-                while !requests.is_empty() {
-                    let answers = self.ask(requests.clone()).await?;
-                    for ReadResponse { names, .. } in &answers {
-                        let labels = if of_edges { &mut schema.kinds } else { &mut schema.labels };
-                        labels.extend(names.labels.iter().map(|name| name.as_str().into()));
-                        schema
-                            .property_names
-                            .extend(names.properties.iter().map(|name| name.as_str().into()));
-                    }
-                    requests = rest_of(requests, answers);
-                }
-            }
-        }
-        for node in self.write_set.living_nodes() {
-            schema.labels.extend(node.labels.iter().cloned());
-            schema.property_names.extend(node.properties.keys().cloned());
-        }
-        for edge in self.write_set.new_edges() {
-            schema.kinds.insert(Arc::clone(&edge.kind));
-            schema.property_names.extend(edge.properties.keys().cloned());
-        }
-        Ok(schema)
     }
 
     pub(crate) async fn nodes_named(
@@ -243,10 +212,10 @@ impl Transaction {
 }
 
 /// The requests for the next pages of the responses that have more.
-fn rest_of(requests: Vec<PartitionRead>, answers: Vec<ReadResponse>) -> Vec<PartitionRead> {
+pub(super) fn rest_of(requests: Vec<PartitionRead>, answers: &[ReadResponse]) -> Vec<PartitionRead> {
     requests
         .into_iter()
         .zip(answers)
-        .filter_map(|(ask, answer)| Some(PartitionRead { after: Some(answer.resume?), ..ask }))
+        .filter_map(|(ask, answer)| Some(PartitionRead { after: Some(answer.resume.clone()?), ..ask }))
         .collect()
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `lookup` | entities by identity or value |
 //! | `numeric_ids` | entities by numeric id, and their ids |
-//! | `names` | whether a label, type or property key is in use |
+//! | `names` | the labels, types and property keys in use |
 //! | `expand` | the relationships of nodes |
 //! | `scan` | all nodes or relationships, page by page |
 //! | `requests` | retries requests, and resolves the locks that they meet |
