@@ -142,11 +142,13 @@ def administer(cluster):
 
 
 def kill_nodes(cluster):
+    # The longer pause starts a rebuild.
+    pauses = itertools.cycle([25, 1, 1])
     while not stop.wait(25):
-        node = random.randrange(5)
+        node, begun = random.randrange(5), len(cluster.logged("a new replica begins"))
         cluster.processes[node].kill()
-        # The longer pause starts a rebuild.
-        stop.wait(random.choice([1, 1, 25]))
+        stop.wait(next(pauses))
+        done["replicas rebuilt"] += len(cluster.logged("a new replica begins")) - begun
         cluster.launch(node)
         done["kills"] += 1
 
@@ -178,7 +180,7 @@ with Cluster() as cluster, ThreadPoolExecutor(6) as pool:
         task.result()
     cluster.run("verify")
     check_restore(cluster)
-    assert cluster.logged("panicked") == []
+    assert cluster.logged("panicked") == [] and done["replicas rebuilt"] > 0
     for name, series in zip(("memory", "disk"), zip(*samples, strict=True), strict=True):
         assert max(series[15:]) <= 1.25 * max(series[5:10]), f"{name} keeps growing: {series}"
     print("passed")

@@ -21,27 +21,30 @@ pub struct Capacity {
     pub is_full: bool,
 }
 
-/// The latest reports. A member without one has room: it may run a release that sends none.
+/// The latest reports of the connected members. Releases below feature level 10 send none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capacities(pub BTreeMap<PeerId, Capacity>);
 
 impl Capacities {
-    /// The size of a partition: the largest average of any node.
+    /// The size of a partition: the largest average of any node. `None`: no node with replicas has reported.
     #[must_use]
-    pub fn partition_bytes(&self, state: &MetaState) -> u64 {
+    pub fn partition_bytes(&self, state: &MetaState) -> Option<u64> {
         let average = |(peer, capacity): (&PeerId, &Capacity)| {
             let held = state.map.partitions().filter(|group| group.living_at(*peer).is_some()).count();
             capacity.stored_bytes.checked_div(held as u64)
         };
-        self.0.iter().filter(|(peer, _)| !peer.is_tie_breaker()).filter_map(average).max().unwrap_or(0)
+        self.0.iter().filter(|(peer, _)| !peer.is_tie_breaker()).filter_map(average).max()
     }
 
-    /// Whether a node has room for so many arriving replicas of a size.
+    /// Whether a node has room for so many arriving replicas of a size. `None`: a report is missing.
     #[must_use]
-    pub fn fits(&self, peer: PeerId, replicas: usize, partition_bytes: u64) -> bool {
-        let needed = partition_bytes.saturating_mul(ARRIVAL_FACTOR * replicas as u64);
-        peer.is_tie_breaker()
-            || self.0.get(&peer).is_none_or(|capacity| !capacity.is_full && capacity.spare_bytes > needed)
+    pub fn fits(&self, peer: PeerId, replicas: usize, partition_bytes: Option<u64>) -> Option<bool> {
+        if peer.is_tie_breaker() || mutant!(M389) {
+            return Some(true);
+        }
+        let (capacity, needed) =
+            (self.0.get(&peer)?, partition_bytes?.saturating_mul(ARRIVAL_FACTOR * replicas as u64));
+        Some(!capacity.is_full && capacity.spare_bytes > needed)
     }
 
     /// The members with full disks, if a group has no majority without them. They then go on from their reserves, and their

@@ -35,6 +35,8 @@ pub struct Plan<'a> {
     absent: BTreeSet<PeerId>,
     /// Each partition's voters with even shares, if nobody were absent. Empty where the ring alone decides.
     balanced: Vec<Vec<PeerId>>,
+    /// All members report their disks, so one without a report may have no room.
+    needs_reports: bool,
 }
 
 /// Where a group's members should be in the end.
@@ -68,13 +70,22 @@ impl<'a> Plan<'a> {
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
-        Self { state, ring, peers, learners, absent: absent.clone(), balanced: Vec::new() }
+        Self {
+            state,
+            ring,
+            peers,
+            learners,
+            absent: absent.clone(),
+            balanced: Vec::new(),
+            needs_reports: false,
+        }
     }
 
     /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
     #[must_use]
     pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
-        let plan = Self::with_absent(state, absent);
+        let plan =
+            Self { needs_reports: level >= FeatureLevel::COMMIT_IDS, ..Self::with_absent(state, absent) };
         if !balance::is_balanced(&state.map, level) {
             return plan;
         }
@@ -91,14 +102,21 @@ impl<'a> Plan<'a> {
     /// The steps that can be taken now.
     #[must_use]
     pub fn next_commands(&self) -> Vec<MetaCommand> {
-        self.next_commands_within(&Capacities::default()).0
+        self.steps(|_, _| true).0
     }
 
-    /// The steps that can be taken now and fit on the disks, and the members for whose room others wait.
+    /// The steps that can be taken now and fit on the disks, and the members for whose room or report others wait.
     #[doc(hidden)]
     #[must_use]
     pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
-        let (partition_bytes, mut too_full) = (capacities.partition_bytes(self.state), BTreeSet::new());
+        let partition_bytes = capacities.partition_bytes(self.state);
+        let unknown_fits = !self.needs_reports || mutant!(M392);
+        self.steps(|peer, arriving| capacities.fits(peer, arriving, partition_bytes).unwrap_or(unknown_fits))
+    }
+
+    /// `fits` tells whether a member has room for so many arriving replicas.
+    fn steps(&self, fits: impl Fn(PeerId, usize) -> bool) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
+        let mut too_full = BTreeSet::new();
         let mut moves: BTreeMap<PeerId, usize> =
             self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).insert_all();
         let mut commands = Vec::new();
@@ -109,7 +127,7 @@ impl<'a> Plan<'a> {
             let Some(next) = next else { continue };
             let lacks_room = |peer: &&PeerId| {
                 let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
-                group.living_at(**peer).is_none() && !capacities.fits(**peer, arriving, partition_bytes)
+                group.living_at(**peer).is_none() && !fits(**peer, arriving)
             };
             if group.group != GroupId::META
                 && group.is_settled()

@@ -226,8 +226,11 @@ impl<V: Send + 'static> Driver<V> {
         }
         let meta = Arc::clone(&self.meta);
         let plan = self.shared.plan(&meta, &self.shared.absent());
-        let (commands, too_full) = plan.next_commands_within(&self.shared.disks.capacities());
+        let capacities = self.shared.disks.capacities();
+        let (commands, mut too_full) = plan.next_commands_within(&capacities);
         if commands.is_empty() && !too_full.is_empty() {
+            // The others have yet to report.
+            too_full.retain(|peer| capacities.0.contains_key(peer));
             for peer in too_full.difference(&self.moves.too_full) {
                 let node = &meta.members[peer].node;
                 kotoba_runtime::warn!(

@@ -127,13 +127,15 @@ impl Serving {
             return Vec::new();
         }
         let plan = router.handle.shared.plan(&meta, &seen.absent);
-        let (steps, too_full) = plan.next_commands_within(&router.handle.shared.disks.capacities());
-        let waiting = too_full.iter().filter(|_| steps.is_empty()).map(|peer| {
-            format!(
-                "replicas wait for room on the disk of node {}; next: enlarge it, or add a node",
-                meta.members[peer].node
-            )
-        });
+        let capacities = router.handle.shared.disks.capacities();
+        let (steps, too_full) = plan.next_commands_within(&capacities);
+        let waiting =
+            too_full.iter().filter(|peer| steps.is_empty() && capacities.0.contains_key(peer)).map(|peer| {
+                format!(
+                    "replicas wait for room on the disk of node {}; next: enlarge it, or add a node",
+                    meta.members[peer].node
+                )
+            });
         let (level, mut warnings) = (router.routing.level(), Vec::from_iter(waiting));
         if failed.is_empty() && seen.absent.is_empty() {
             return warnings;

@@ -25,7 +25,10 @@ use kotoba_base::{
 };
 use kotoba_consensus::raft::GroupId;
 
-use super::{Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, Visitor};
+use super::{
+    Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
+    Visitor,
+};
 
 /// What a row costs in memory besides its key and value, in bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
@@ -325,5 +328,19 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
     fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
         self.flush_all()?;
         self.below.begin_persist(all)
+    }
+
+    fn is_full(&self) -> bool {
+        self.below.is_full()
+    }
+
+    fn scrub(&self, request: u64) -> Result<bool, StoreError> {
+        self.flush_all()?;
+        self.below.scrub(request)
+    }
+
+    fn figures(&self) -> StoreFigures {
+        let below = self.below.figures();
+        StoreFigures { buffered_bytes: below.buffered_bytes + self.read().bytes as u64, ..below }
     }
 }

@@ -267,4 +267,8 @@ impl GraphStore for FjallStore {
     fn persist(&self) -> Result<(), StoreError> {
         self.database.persist(PersistMode::SyncAll).map_err(failed("sync"))
     }
+
+    fn figures(&self) -> super::StoreFigures {
+        super::StoreFigures { disk_bytes: self.disk_bytes().unwrap_or_default(), ..Default::default() }
+    }
 }

@@ -18,7 +18,7 @@ use redb::{
     TransactionError,
 };
 
-use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, Visitor};
+use super::{Batch, GraphStore, KeyRange, Order, ReadView, StoreError, StoreFigures, Visitor};
 
 const FILE: &str = "graph.redb";
 const ROWS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("graph");
@@ -27,6 +27,7 @@ const ROWS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("graph
 #[derive(Clone, Debug)]
 pub struct RedbStore {
     database: Arc<Database>,
+    file: Arc<File>,
     /// The state as of now, opened when it is first read and replaced by the next commit.
     current: Arc<Mutex<Arc<OnceLock<RedbView>>>>,
 }
@@ -57,13 +58,13 @@ impl RedbStore {
     /// Where the directory cannot be used, is open elsewhere, or holds a damaged store.
     pub fn open(directory: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let backend = OneFile::open(directory).map_err(failed("open"))?;
-        let mut builder = Database::builder();
+        let (file, mut builder) = (Arc::clone(&backend.0), Database::builder());
         let database = builder.set_cache_size(cache_bytes).create_with_backend(backend);
         let database = database.map_err(failed("open"))?;
         let creation = database.begin_write().map_err(failed("open"))?;
         creation.open_table(ROWS).map_err(failed("open"))?;
         creation.commit().map_err(failed("open"))?;
-        Ok(Self { database: Arc::new(database), current: Arc::default() })
+        Ok(Self { database: Arc::new(database), file, current: Arc::default() })
     }
 
     fn open_view(&self) -> RedbView {
@@ -147,11 +148,15 @@ impl GraphStore for RedbStore {
     fn persist(&self) -> Result<(), StoreError> {
         self.write(Durability::Immediate, Batch::new())
     }
+
+    fn figures(&self) -> StoreFigures {
+        StoreFigures { disk_bytes: self.file.metadata().map_or(0, |file| file.len()), ..Default::default() }
+    }
 }
 
 /// The file of a store.
 #[derive(Debug)]
-struct OneFile(File);
+struct OneFile(Arc<File>);
 
 impl OneFile {
     fn open(directory: &Path) -> io::Result<Self> {
@@ -170,7 +175,7 @@ impl OneFile {
                 File::open(directory)?.sync_all()?;
             }
         }
-        Ok(Self(file))
+        Ok(Self(Arc::new(file)))
     }
 }
 

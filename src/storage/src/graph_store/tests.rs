@@ -444,3 +444,33 @@ fn stores_on_disk_check_the_length_of_keys() {
     check(&open(tempfile::tempdir().unwrap().path()));
     check(&tables::open(tempfile::tempdir().unwrap().path()));
 }
+
+#[cfg(all(feature = "node", feature = "redb"))]
+#[test]
+fn a_buffered_store_tells_its_size_and_scrubs_the_files_below() {
+    fn check_size(store: impl GraphStore) {
+        let store = BufferedStore::new(store);
+        put(&store, b"row of a group", b"value");
+        assert!(store.figures().buffered_bytes > 0);
+        store.persist().unwrap();
+        assert!(store.figures().disk_bytes > 0);
+    }
+    fn has_secret(path: &std::path::Path) -> bool {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.flatten().any(|entry| has_secret(&entry.path())),
+            Err(_) => std::fs::read(path).is_ok_and(|bytes| bytes.windows(6).any(|it| it == b"secret")),
+        }
+    }
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    check_size(open(directories[0].path()));
+    check_size(open_redb(directories[1].path()));
+    let store = BufferedStore::new(tables::open(directories[2].path()));
+    put(&store, b"row to erase", b"secret");
+    check_size(store.clone());
+    assert!(has_secret(directories[2].path()));
+    put(&store, b"row to erase", b"public");
+    while !store.scrub(1).unwrap() {
+        std::thread::yield_now();
+    }
+    assert!(!has_secret(directories[2].path()));
+}

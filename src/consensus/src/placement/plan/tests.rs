@@ -613,6 +613,10 @@ fn a_rebuild_waits_for_the_disks_that_lack_room() {
     let (commands, too_full) = with_room(2_000);
     assert!(commands.len() <= 1 && plan.next_commands().len() > 1, "{commands:?}");
     assert_eq!(too_full, peers[..4].iter().copied().collect());
+    // A member that has just restarted has not reported yet. Older releases never do.
+    assert_eq!(plan.next_commands_within(&Capacities::default()), (commands, too_full));
+    let plan = Plan::at_level(&cluster.state, &cluster.absent, FeatureLevel::CHANGE_ROWS);
+    assert_eq!(plan.next_commands_within(&Capacities::default()).0, plan.next_commands());
 }
 
 #[test]
