@@ -228,7 +228,7 @@ fn statements_too_complex_to_plan_are_refused() {
     let columns = (0..2000).map(|i| format!("{i} AS c{i}")).collect::<Vec<_>>().join(", ");
     for statement in [
         format!("MATCH (){} RETURN 1", "-->()".repeat(20_000)),
-        format!("MATCH (:N){} RETURN 1", ", (:N)".repeat(3000)),
+        format!("MATCH (:N){} RETURN 1", ", (:N)".repeat(20_000)),
         format!("WITH {columns} {} RETURN 1", "WITH * ".repeat(50_000)),
     ] {
         let error = Statement::parse(&statement).map(drop).unwrap_err();
@@ -237,6 +237,22 @@ fn statements_too_complex_to_plan_are_refused() {
     let script: String =
         (0..5000).map(|i| format!("MERGE (n{i}:N {{i: {i}}}) CREATE (n{i})-[:R]->(n0) ")).collect();
     Statement::parse(&script).unwrap();
+}
+
+#[test]
+fn large_patterns_that_release_f32e9b9_ran_are_planned() {
+    let _alone = alone();
+    let mut graph = MemoryGraph::new();
+    let chain = format!("(:N {{i: 0}}){}", "-[:R]->()".repeat(1200));
+    let nodes = Vec::from_iter((0..1200).map(|i| format!("(:M {{i: {i}}})"))).join(", ");
+    for pattern in [chain, nodes] {
+        for (clause, found) in [("MATCH", 0), ("CREATE", 1), ("MATCH", 1)] {
+            let statement = Statement::parse(&format!("{clause} {pattern} RETURN 1")).unwrap();
+            let mut cursor = block_on(statement.run(&mut graph, Map::new(), Context::default())).unwrap();
+            assert_eq!(block_on(cursor.next(2)).unwrap().len(), found);
+            block_on(cursor.finish()).unwrap();
+        }
+    }
 }
 
 /// The allocator's counters are those of the process.

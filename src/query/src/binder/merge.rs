@@ -36,7 +36,7 @@ impl Binder<'_> {
             Ok(())
         })?;
         let mut sought = sought(pattern, &create);
-        self.spend_on_pattern(&sought, pattern.at)?;
+        self.spend_on_pattern(&mut sought, pattern.at)?;
         let (mut creating, mut matching) = (self.actions(on_create)?, self.actions(on_match)?);
         let mut merge = Merge {
             plan: Plan::new(),

@@ -137,7 +137,7 @@ impl Binder<'_> {
             };
             add_condition(&mut pattern, operand, width, step);
         }
-        self.spend_on_pattern(&pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
+        self.spend_on_pattern(&mut pattern, patterns.first().map_or(0, |pattern| pattern.at))?;
         if let [first, _, ..] = patterns {
             self.usage.add_pattern(&pattern, first.at);
         }
@@ -146,17 +146,20 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Charges the search for a join order: each step ranks all parts that are left, and looks at all conditions.
-    pub(super) fn spend_on_pattern(&self, pattern: &Pattern, at: usize) -> Result<(), Error> {
+    /// Charges the search for a join order: each step ranks the parts that are left, and looks at all conditions.
+    pub(super) fn spend_on_pattern(&self, pattern: &mut Pattern, at: usize) -> Result<(), Error> {
         let parts = pattern.nodes.len() + pattern.relationships.len();
         let values = pattern.nodes.iter().flat_map(|node| &node.equal).map(|(_, value)| value);
         let labels: usize = pattern.nodes.iter().map(|node| node.labels.len()).sum();
         let size = labels
             + pattern.subqueries.len()
             + values.chain(&pattern.conditions).map(Expr::size).sum::<usize>();
-        let ranking =
-            parts.saturating_mul(RANK_UNITS + pattern.relationships.len() + pattern.conditions.len());
-        self.budget.spend(parts.saturating_mul(ranking.saturating_add(4 * size * VARIABLE_UNITS)));
+        let rank = RANK_UNITS + pattern.relationships.len() + pattern.conditions.len();
+        let search = |step: usize| parts.saturating_mul(step.saturating_add(4 * size * VARIABLE_UNITS));
+        if !self.budget.affords_search(search(parts.saturating_mul(rank))) {
+            pattern.has_narrow_search = true;
+            self.budget.spend(search(Pattern::NARROW_CANDIDATES * rank + parts * VARIABLE_UNITS));
+        }
         self.check_budget(at)
     }
 

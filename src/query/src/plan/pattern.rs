@@ -20,6 +20,13 @@ pub(crate) struct Pattern {
     pub(crate) conditions: Vec<Expr>,
     pub(crate) subqueries: Vec<SubqueryCondition>,
     pub(crate) order: RowOrder,
+    /// The statement is too large to rank all parts at each step of the join order.
+    pub(crate) has_narrow_search: bool,
+}
+
+impl Pattern {
+    /// The parts that each step of a narrow search ranks.
+    pub(crate) const NARROW_CANDIDATES: usize = 8;
 }
 
 /// A condition that reads the graph.

@@ -275,7 +275,11 @@ impl<'a> Solver<'a> {
                 (_, false, false) => None,
             }
         });
-        best(ranked, |place| self.relationships_like(place))
+        best(ranked.take(self.candidates_max()), |place| self.relationships_like(place))
+    }
+
+    fn candidates_max(&self) -> usize {
+        if self.pattern.has_narrow_search { Pattern::NARROW_CANDIDATES } else { usize::MAX }
     }
 
     fn is_known(&self, node: usize) -> bool {
@@ -285,7 +289,7 @@ impl<'a> Solver<'a> {
     /// The node to begin with.
     fn next_node(&self) -> Option<usize> {
         let nodes = (0..self.pattern.nodes.len()).filter(|node| !self.is_known(*node));
-        best(nodes.map(|node| (self.rank(node), node)), |node| {
+        best(nodes.take(self.candidates_max()).map(|node| (self.rank(node), node)), |node| {
             let labels =
                 self.pattern.nodes[node].labels.iter().map(|label| self.count(Counted::Nodes(label)));
             let edges = self.pattern.relationships.iter().enumerate();
