@@ -129,7 +129,7 @@ runChecks({
     await eventually(async () => assert.equal(await page.getByLabel("History").getAttribute("max"), "2"));
     await page.getByLabel("History").press("ArrowLeft");
     await drawn(20, 28);
-    await sees("#time-note", /^\d{4}-.* changes$/);
+    await sees("#time-note", /^\d{4}-.* changes · commit:\S+$/);
     await shoot("history");
     await press("Home");
     await drawn(0, 0);
@@ -174,6 +174,38 @@ runChecks({
     await sees("#rows", /^nodeskey$/);
     await backToNow();
     await sees("#rows", /^nodeskey1820$/);
+  },
+
+  async "an erasure happens once, and a revert takes the commit of a stop"(page) {
+    const drafts = async (count) => {
+      await run("MATCH (d:Draft) RETURN count(d) AS drafts");
+      await sees("#rows", new RegExp(`^drafts${count}$`));
+    };
+    const erase = "MATCH (d:Draft) WITH d LIMIT 1 CALL db.erase(d) YIELD nodes";
+    cluster.command("query", "UNWIND range(1, 3) AS i CREATE (:Draft {i: i})");
+    await run(`${erase} RETURN nodes`);
+    await sees("#failure", "Allow writes");
+    await writes().check();
+    await run(`${erase} CREATE (:Audit)`);
+    await sees("#failure", "may not write");
+    await run(`${erase} RETURN nodes`);
+    await sees("#rows", /^nodes1$/);
+    await slider().press("Home");
+    await sees("#summary", "Run a read");
+    await backToNow();
+    await drafts(2);
+    await eventually(async () => {
+      await slider().press("End");
+      await press("ArrowLeft");
+      assert.match(await page.textContent("#time-note"), / 2 changes · commit:/);
+    });
+    const [commit] = /commit:\S+/.exec(await page.textContent("#time-note"));
+    await shoot("commit-of-a-stop");
+    await backToNow();
+    await run(`CALL db.revert('${commit}') YIELD operation RETURN count(*) AS reverted`);
+    await sees("#rows", /^reverted2$/);
+    await drafts(0);
+    await writes().uncheck();
   },
 
   async "only a cancelled write may have been committed"(page) {

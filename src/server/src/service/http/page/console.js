@@ -83,7 +83,8 @@ async function run(question, isTravel) {
     // A result that cannot follow the slider belongs to the present.
     else if (asOf() !== time) resetTime();
     showResult(answer, time, isTravel);
-    if (hasWritten) refresh();
+    // An erasure counts no changes.
+    if (hasWritten || isWrite) refresh();
     else if (!time && !isTravel) loadTimeline(false);
     // The slider has moved meanwhile.
     if (repeatable && asOf() !== time) queueMicrotask(() => run(repeatable, true));

@@ -1,4 +1,4 @@
-// The time slider. Each stop is the graph behind one commit; a long history gets evenly spaced stops instead.
+// The time slider. Each stop is the graph after the commits of one timestamp; a long history gets evenly spaced stops instead.
 
 import { read } from "./api.js";
 import { byId, counted, fill } from "./dom.js";
@@ -8,8 +8,9 @@ const CHANGES_MAX = 5000;
 const EVEN_STOPS = 500;
 /** The slider rests for so long before the statement runs again. */
 const REST_MS = 120;
-const COMMITS = `CALL db.changes($from, $to) YIELD timestamp, time WITH timestamp, time LIMIT ${CHANGES_MAX}
-  RETURN timestamp, max(time) AS time, count(*) AS changes ORDER BY timestamp`;
+const COMMITS = `CALL db.changes($from, $to) YIELD timestamp, time, commit, user WITH * LIMIT ${CHANGES_MAX}
+  RETURN timestamp, max(time) AS time, count(*) AS changes, count(DISTINCT commit) AS sharers,
+    coalesce(max(commit), '') AS name, coalesce(max(user), '') AS user ORDER BY timestamp`;
 
 const slider = byId("time");
 /** Oldest first. The slider's last position, behind them, is the present. */
@@ -33,7 +34,9 @@ export async function loadTimeline(fromStart) {
   try {
     const [[to]] = (await read("CALL db.timestamp() YIELD timestamp")).rows;
     const rows = isLong(commits) ? [] : (await read(COMMITS, { from, to })).rows;
-    const added = rows.map(([timestamp, time, changes]) => ({ timestamp: BigInt(timestamp), time, changes: Number(changes) }));
+    const added = rows.map(([timestamp, time, changes, sharers, name, user]) => (
+      { timestamp: BigInt(timestamp), time, changes: Number(changes), sharers: Number(sharers), name, user }
+    ));
     known = { commits: [...commits, ...added], until: to };
   } catch {
     known = { commits: [], until: null };
@@ -51,11 +54,16 @@ const isLong = (commits) => commits.reduce((sum, { changes }) => sum + changes, 
 function stopsOf(commits, now) {
   const first = { timestamp: commits[0].timestamp, text: "before the first retained change" };
   if (!isLong(commits)) {
-    const behind = ({ timestamp, time, changes }) => ({ timestamp: timestamp + 1n, text: `${clock(time)} · ${counted(changes, "change")}` });
-    return [first, ...commits.slice(0, -1).map(behind)];
+    return [first, ...commits.slice(0, -1).map((commit) => ({ timestamp: commit.timestamp + 1n, text: summary(commit) }))];
   }
   const even = (_, nth) => ({ timestamp: first.timestamp + ((now - first.timestamp) * BigInt(nth + 1)) / BigInt(EVEN_STOPS) });
   return [first, ...Array.from({ length: EVEN_STOPS - 1 }, even)];
+}
+
+/** `db.revert` takes the name of a commit. Changes from before feature level 10 have none. */
+function summary({ time, changes, sharers, name, user }) {
+  const origin = sharers > 1 ? [counted(sharers, "commit")] : [user, name];
+  return [clock(time), counted(changes, "change"), ...origin].filter(Boolean).join(" · ");
 }
 
 const clock = (time) => (Number.isNaN(Date.parse(time)) ? "time unknown" : new Date(time).toLocaleString("sv"));
