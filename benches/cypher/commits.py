@@ -35,15 +35,8 @@ def cost(server: Server, clients: list[Bare], count: int) -> float:
     return float(server.processor_seconds() - before) * 1000 / (count * len(clients))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=os.path.abspath)
-    parser.add_argument("earlier", type=os.path.abspath)
-    parser.add_argument("--turns", type=int, default=9)
-    parser.add_argument("--commits", type=int, default=100, help="of each client in a turn")
-    parser.add_argument("--port", type=int, default=22500, help="the first of 18 ports")
-    options = parser.parse_args()
-    sides = [("earlier", options.earlier, 64), ("program", options.program, 64), ("program", options.program, 1)]
+def compare(options: argparse.Namespace, sides: list[tuple[str, str, int]]) -> None:
+    """Each side is a name, a program and its partitions. The first is the baseline."""
     with contextlib.ExitStack() as stack:
         clusters = []
         for place, (_, program, partitions) in enumerate(sides):
@@ -51,13 +44,30 @@ def main() -> None:
             server = stack.enter_context(kotoba(program, 3, port, [f"--partitions={partitions}"]))
             server.run("UNWIND range(0, $people - 1) AS id CREATE (:Person {id: id})", people=PEOPLE)
             clusters.append((server, [Bare(port + 2 * (client % 3)) for client in range(CLIENTS)]))
-        turns = [[cost(*cluster, options.commits) for cluster in clusters] for _ in range(options.turns)]
+        pool = stack.enter_context(ThreadPoolExecutor(len(sides) if options.together else 1))
+        turns = [list(pool.map(lambda cluster: cost(cluster[0], cluster[1], options.commits), clusters)) for _ in range(options.turns)]
         for server, _ in clusters:
             assert server.run("MATCH (:Person)-[r]->(:Message) RETURN count(r)") == [[2 * CLIENTS * options.commits * options.turns]]
     print("| | partitions | CPU ms a commit | against the earlier program |\n|---|--:|--:|--:|")
     for place, (name, _, partitions) in enumerate(sides):
         milliseconds = statistics.median(turn[place] for turn in turns)
         print(f"| {name} | {partitions} | {milliseconds:.2f} | {statistics.median(turn[place] / turn[0] for turn in turns):.2f} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("earlier", type=os.path.abspath)
+    parser.add_argument("--turns", type=int, default=9)
+    parser.add_argument("--commits", type=int, default=100, help="of each client in a turn")
+    parser.add_argument("--together", action="store_true", help="equal partitions, both at once: a drifting host then slows both")
+    parser.add_argument("--port", type=int, default=22500, help="the first of 18 ports")
+    options = parser.parse_args()
+    if options.together:
+        for partitions in (64, 1):
+            compare(options, [("earlier", options.earlier, partitions), ("program", options.program, partitions)])
+    else:
+        compare(options, [("earlier", options.earlier, 64), ("program", options.program, 64), ("program", options.program, 1)])
 
 
 if __name__ == "__main__":
