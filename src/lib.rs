@@ -15,12 +15,17 @@ pub mod fuzzing;
 /// The clock, disk and network that a simulator gives to its nodes.
 #[cfg(all(feature = "node", madsim))]
 pub mod runtime {
-    pub use kotoba_runtime::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, install};
+    pub use kotoba_runtime::{Acceptor, Access, Connection, Disk, FileId, Host, Kind, Waiting, fs, install};
 }
 /// Observes the replicas of a simulated node.
 #[cfg(madsim)]
 pub mod watcher {
     pub use kotoba_node::driver::watcher::{Moment, Watcher, install};
+}
+/// Writes and restores the backups of a simulated cluster.
+#[cfg(madsim)]
+pub mod backup {
+    pub use kotoba_node::backup::{Backup, FirstNode, Manifest, file_name, inspect, write_anchors};
 }
 /// Failpoints and trace events of a simulated node's transactions.
 #[cfg(madsim)]

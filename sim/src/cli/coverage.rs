@@ -15,16 +15,25 @@ const SHORT_FACTOR: u64 = 10;
 const NOT_IN_SHORT_RUNS: [Situation; 2] = [Situation::ReadInherited, Situation::TornSegment];
 
 /// These need the highest feature level from the start.
-const NOT_IN_UPGRADES: [&str; 9] = [
+const NOT_IN_UPGRADES: [&str; 18] = [
+    "backups-among-faults",
+    "backups-restored",
+    "erasures-beside-writers",
     "erasures-checked",
+    "erasures-resumed",
     "feeds-compared",
     "horizons-raised",
     "hot-keys-contended",
     "mistakes-refused",
     "past-states-compared",
+    "rebuilds-completed",
+    "rebuilds-waiting-for-room",
+    "reverts-beside-writers",
     "reverts-committed",
     "reverts-refused",
+    "revivals-after-a-purge",
     "searches-replayed",
+    "shared-timestamps-refused",
 ];
 
 /// Runs of the whole program with transactions have fewer faults of storage, and seldom other clients.

@@ -125,6 +125,8 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 12] = [
 
 /// The same, of clients that run transactions.
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
+    ("backups-among-faults", 100),
+    ("backups-restored", 100),
     ("batches-committed", 10),
     ("commits", 10),
     ("constraints-created", 10),
@@ -135,7 +137,9 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("deletions-refused", 10),
     ("duplicates-refused", 20),
     ("edges-committed", 10),
+    ("erasures-beside-writers", 50),
     ("erasures-checked", 50),
+    ("erasures-resumed", 200),
     ("feeds-compared", 20),
     ("horizons-raised", 100),
     ("hot-keys-contended", 50),
@@ -151,8 +155,12 @@ pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("past-states-compared", 50),
     ("quiet-graphs-read", 20),
     ("reads-replayed", 10),
+    ("rebuilds-completed", 400),
+    ("rebuilds-waiting-for-room", 100),
+    ("reverts-beside-writers", 50),
     ("reverts-committed", 50),
     ("reverts-refused", 50),
+    ("revivals-after-a-purge", 200),
     ("searches-replayed", 20),
     ("shared-timestamps-refused", 200),
     ("single-reads-replayed", 10),

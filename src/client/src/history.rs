@@ -50,7 +50,6 @@ impl Client {
         self.once(Purpose::Read, address, service.get_history(v1::GetHistoryRequest {})).await
     }
 
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub async fn anchors(&self) -> Result<kotoba_consensus::placement::TimeAnchors, ClusterError> {
         let address = self.serving_node().await?;

@@ -358,7 +358,6 @@ impl Client {
     ///
     /// # Errors
     /// Where no node can tell.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub async fn begin_backup(
         &self,
@@ -389,7 +388,6 @@ impl Client {
     ///
     /// # Errors
     /// Where that node does not answer or has none.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub async fn backup_partition(
         &self,

@@ -9,7 +9,6 @@
 #[macro_use]
 extern crate kotoba_base;
 
-#[cfg(not(madsim))]
 pub mod backup;
 pub mod bootstrap;
 pub mod data_dir;

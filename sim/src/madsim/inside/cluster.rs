@@ -10,7 +10,9 @@ use std::{
 
 use kotoba_db_cluster::{
     ClusterConfig, FeatureLevel, FullCopy, KotobaCluster, NodeId, RaftTuning, ReplicationConfig,
-    ResourceLimits, Tuning, error::ClusterError, storage::graph_store::RedbStore,
+    ResourceLimits, Tuning,
+    error::ClusterError,
+    storage::graph_store::{RedbStore, StoreError},
 };
 use madsim::{
     plugin::simulator, rand::Rng as _, runtime::Handle, task::NodeId as MachineId, time::TimeHandle,
@@ -33,11 +35,11 @@ use super::{
 };
 use crate::{feedback, situations::Situation};
 
-const PORT: u16 = 7000;
+pub(super) const PORT: u16 = 7000;
 /// The event of a disk that was replaced by an empty one.
 const REPLACED: &str = "damaged-disk-replaced";
 /// A node's data directory.
-const DATA: &str = "/data";
+pub(super) const DATA: &str = "/data";
 const SEGMENT_BYTES: u64 = 4 << 20;
 const SHRUNK_SEGMENT_BYTES: u64 = 64 << 10;
 const STORE_CACHE_BYTES: usize = 4 << 20;
@@ -92,7 +94,7 @@ type PendingDamage = Arc<Mutex<Vec<StoreDamage>>>;
 
 /// Sizes at which a node rotates, purges and reads its log all the time.
 #[derive(Clone, Copy)]
-struct SmallStorage {
+pub(super) struct SmallStorage {
     segment_bytes: u64,
     cache_bytes: u64,
     keep_bytes: u64,
@@ -494,6 +496,10 @@ async fn live(plan: Plan) {
     }
 }
 
+pub(super) fn open_store() -> Result<RedbStore, StoreError> {
+    RedbStore::open(&Path::new(DATA).join("graph"), STORE_CACHE_BYTES)
+}
+
 async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), ClusterError> {
     let partition_count = usize::try_from(plan.profile.shared.groups).expect("few");
     let failure_rate = plan.profile.shared.network.failure_rate();
@@ -522,8 +528,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         builder = builder.tls(tls_files());
     }
     let mut node = builder.build().await?;
-    let store = RedbStore::open(&Path::new(DATA).join("graph"), STORE_CACHE_BYTES);
-    let store = store.and_then(|store| {
+    let store = open_store().and_then(|store| {
         lock(&plan.store_damage).iter().try_for_each(|damage| damage.inflict(&store))?;
         lock(&plan.store_damage).clear();
         Ok(store)
@@ -531,18 +536,12 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     let store = store.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
     let shown = plan.profile.transactions.then(|| plan.stores.show(format!("n{}", plan.number), &store));
     let flush_every = plan.small.and_then(|small| small.flush_every);
-    node.add_database(AuditedStore::new(
-        store,
-        plan.overseer.clone(),
-        plan.profile.shared.groups,
-        flush_every,
-    ))
-    .await?;
+    node.add_database(AuditedStore::new(store, plan.overseer.clone(), &plan.profile, flush_every)).await?;
     node.start(plan.address).await?;
     Ok((node, shown))
 }
 
-fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
+pub(super) fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -> Tuning {
     if profile.trial.is_some() || profile.scaling {
         let mut defaults = Tuning::default();
         defaults.log.segment_bytes = SEGMENT_BYTES;

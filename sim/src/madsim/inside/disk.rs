@@ -6,6 +6,7 @@
 //! machine does nothing more, not even to the network, until it is killed for good.
 
 mod image;
+mod space;
 mod trap;
 
 use std::{
@@ -30,6 +31,7 @@ use super::{
     stream::Stream,
 };
 pub(super) use image::{LOG_DIR, SNAPSHOT_DIR};
+use space::Space;
 pub(super) use trap::{Effect, Site};
 use trap::{Operation, Trap};
 
@@ -102,6 +104,7 @@ struct Machine {
     /// A flush of something else than the log failed: the machine is rebooted, not the process alone.
     distrusted: bool,
     full: Option<Full>,
+    space: Space,
     stalled_until: Option<Instant>,
     /// How long a flush of the log takes, and until when.
     slow_flushes: Option<(Duration, Instant)>,
@@ -405,8 +408,11 @@ impl Disk for Handle {
     }
 
     fn free_bytes(&self) -> u64 {
-        let is_full = self.with(|machine| Ok(machine.full == Some(Full::Reported))).unwrap_or(false);
-        if is_full { 0 } else { u64::MAX }
+        let free = |machine: &mut Machine| match machine.full {
+            Some(Full::Reported) => Ok(0),
+            _ => Ok(machine.space.free_bytes()),
+        };
+        self.with(free).unwrap_or(u64::MAX)
     }
 
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>> {

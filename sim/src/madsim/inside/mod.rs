@@ -1,6 +1,7 @@
 //! Inside the process that runs one seed.
 
 mod availability;
+mod capacity;
 mod certificates;
 mod clients;
 mod clock;

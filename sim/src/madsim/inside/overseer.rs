@@ -53,6 +53,7 @@ pub(super) struct Overseer(Arc<Mutex<Overseen>>);
 #[derive(Default)]
 struct Overseen {
     machines: BTreeMap<NodeId, Watched>,
+    ignored: Option<NodeId>,
     /// On which machine each replica is.
     places: BTreeMap<(GroupId, ReplicaId), NodeId>,
     /// What directories held that were lost.
@@ -124,7 +125,15 @@ impl Overseer {
 
     /// A node's driver loop did something.
     pub(super) fn watch(&self, machine: NodeId, moment: &Moment<'_>) {
-        self.lock().watch(machine, moment);
+        let mut overseen = self.lock();
+        if overseen.ignored != Some(machine) {
+            overseen.watch(machine, moment);
+        }
+    }
+
+    /// A machine runs a node of another cluster.
+    pub(super) fn ignore(&self, machine: NodeId) {
+        self.lock().ignored = Some(machine);
     }
 
     /// A machine's data directory is lost.

@@ -83,7 +83,7 @@ impl Profile {
     pub(super) fn draw(choices: &mut Chooser, setup: Setup, nodes: Nodes, transactions: bool) -> Self {
         let (mut profile, picker) = (Self::healthy(setup), &mut Picker(choices));
         profile.transactions = transactions;
-        profile.swarm = Swarm::draw(picker, transactions, nodes.to_be_upgraded, setup.scale);
+        profile.swarm = Swarm::draw(picker, transactions, nodes, setup.scale);
         let shared = &mut profile.shared;
         swarm::draw_faults(picker, shared, transactions);
         shared.election = picker.millis("election", &[200, 200, 300]);
@@ -97,6 +97,11 @@ impl Profile {
         if setup.scale != Scale::Benchmark {
             shared.hosts = if nodes.only_one { 1 } else { picker.pick("nodes", &[3, 3, 3, 3, 3, 2, 4, 5]) };
             shared.groups = picker.pick("partitions", &[2, 2, 3, 1, 2, 3, 4]);
+            if profile.swarm.has(Feature::FiniteDisks) {
+                (shared.hosts, shared.groups) = (shared.hosts.max(4), shared.groups + 2);
+                // The atlas cannot tell which disks may be lost while replicas move.
+                (shared.process.wipes, shared.disk.damage) = (0, 0);
+            }
             if profile.swarm.has(Feature::StorageDrills) || !picker.one_in("production bounds", 8) {
                 // Readers and cleanups wait for the locks of every dead coordinator.
                 let is_quick = |bounds: &u64| lock_timeout(*bounds) <= Duration::from_millis(500);

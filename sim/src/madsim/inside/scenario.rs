@@ -15,6 +15,7 @@ use madsim::{
 
 use super::{
     availability,
+    capacity::Shortage,
     certificates::Certificates,
     clients::{self, Book, Clients, Register},
     cluster::Cluster,
@@ -180,8 +181,12 @@ impl Stage {
             true => Some(Workload::start(&self.cluster, &self.overseer, &self.run).await?),
             false => None,
         };
-        self.run.conditions.ask(|now| now.clone_from(&profile.shared));
         let operator = Operator { machine: observer.clone(), client: client.clone() };
+        let shortage = match profile.swarm.has(Feature::FiniteDisks) {
+            true => Some(Shortage::begin(&self.cluster, &operator, dice).await?),
+            false => None,
+        };
+        self.run.conditions.ask(|now| now.clone_from(&profile.shared));
         let chaos = Chaos {
             cluster: Arc::clone(&self.cluster),
             overseer: self.overseer.clone(),
@@ -198,7 +203,10 @@ impl Stage {
         if is_upgraded {
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
-        self.run_rounds(&chaos, workload.as_ref()).await;
+        self.run_rounds(&chaos, workload.as_ref(), shortage.as_ref()).await;
+        if let Some(shortage) = shortage {
+            shortage.end(load).await?;
+        }
         if profile.swarm.has(Feature::BareQuorum) {
             self.run_core(&clients, workload.as_ref()).await?;
         }
@@ -212,7 +220,7 @@ impl Stage {
             workload.stop().await;
         }
         self.export(&book);
-        let cluster = Arc::clone(&self.cluster);
+        let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
         cluster.tell("verdict", "");
         let disks_lost = self.cluster.has_lost_disks();
         let judging = observer.spawn(async move {
@@ -221,7 +229,7 @@ impl Stage {
             }
             verdict::delivers(&client).await?;
             if let Some(workload) = workload {
-                cluster.count(workload.check(&cluster, &client).await?);
+                cluster.count(workload.check(&cluster, &overseer, &client).await?);
             }
             verdict::converges(&client).await?;
             let judged = verdict::explains(&client, &registers, &book, disks_lost).await?;
@@ -253,7 +261,7 @@ impl Stage {
     }
 
     /// Each round is a burst of operations and a fault. Slow operations and faults last into later rounds.
-    async fn run_rounds(&self, chaos: &Chaos, workload: Option<&Workload>) {
+    async fn run_rounds(&self, chaos: &Chaos, workload: Option<&Workload>, shortage: Option<&Shortage>) {
         let (Run { profile, false_alarms, .. }, cluster) = (&self.run, &self.cluster);
         chaos.begin();
         if profile.swarm.has(Feature::FalseAlarms) {
@@ -284,6 +292,7 @@ impl Stage {
             }
         }
         for _ in 0..rounds {
+            shortage.inspect(|shortage| shortage.crowd());
             self.run_round(chaos, workload).await;
         }
         if let Some(workload) = workload {

@@ -11,12 +11,13 @@ use kotoba_db_cluster::{
     graph,
     raft::{GroupId, Index},
     storage::graph_store::{
-        Batch, GraphStore, KeyRange, Order, Persisting, ReadView, RedbStore, RedbView, StoreError, Visitor,
+        Batch, GraphStore, KeyRange, Order, Persisting, ReadView, RedbStore, RedbView, StoreError,
+        StoreFigures, Visitor,
     },
 };
-use madsim::plugin::node;
+use madsim::plugin::{node, simulator};
 
-use super::overseer::Overseer;
+use super::{capacity::REPLICA_BYTES, disk::Disks, overseer::Overseer, profile::Profile, swarm::Feature};
 
 /// The applied index of each group that has a state.
 pub(super) type AppliedIndexes = BTreeMap<GroupId, Index>;
@@ -51,6 +52,8 @@ pub(super) struct AuditedStore {
     store: RedbStore,
     overseer: Overseer,
     partitions: u32,
+    /// Whether its replicas take room on a finite disk.
+    has_weight: bool,
     /// One in so many requests begins a flush, which ends with the next request. `None`: each flushes at once.
     flush_every: Option<u64>,
     flushes: Arc<Mutex<Flushes>>,
@@ -69,12 +72,21 @@ impl AuditedStore {
     pub(super) fn new(
         store: RedbStore,
         overseer: Overseer,
-        partitions: u32,
+        profile: &Profile,
         flush_every: Option<u64>,
     ) -> Self {
-        let audited = Self { store, overseer, partitions, flush_every, flushes: Arc::default() };
+        let (partitions, has_weight) = (profile.shared.groups, profile.swarm.has(Feature::FiniteDisks));
+        let audited = Self { store, overseer, partitions, has_weight, flush_every, flushes: Arc::default() };
+        audited.weigh();
         audited.overseer.store_opened(node(), audited.applied());
         audited
+    }
+
+    fn weigh(&self) {
+        if self.has_weight {
+            let replicas = self.applied().keys().filter(|group| **group != GroupId::META).count();
+            simulator::<Disks>().set_stored(node(), replicas as u64 * REPLICA_BYTES);
+        }
     }
 
     fn flushes(&self) -> MutexGuard<'_, Flushes> {
@@ -117,7 +129,13 @@ impl GraphStore for AuditedStore {
 
     fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         self.flushes().progress.committed += 1;
-        self.store.commit(batch)
+        self.store.commit(batch).inspect(|()| self.weigh())
+    }
+
+    fn figures(&self) -> StoreFigures {
+        let mut figures = StoreFigures::default();
+        figures.disk_bytes = simulator::<Disks>().stored(node());
+        figures
     }
 
     fn persist(&self) -> Result<(), StoreError> {

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::run::Nodes;
 use crate::{
     choice::{Chooser, Topic},
     profile::{self, Scale},
@@ -25,6 +26,14 @@ pub(super) enum Feature {
     Interference,
     /// The history procedures, in place of all rounds but one.
     History,
+    /// Clients with subgraphs of their own, in place of those that share one.
+    Tenants,
+    /// With tenants: backups among the faults, and a restore.
+    Backups,
+    /// With tenants: a retention of seconds.
+    Retention,
+    /// A member dies, and the others' disks may lack room for its replicas.
+    FiniteDisks,
     Searches,
     WeakReads,
     /// With weak reads: at the end, no node reaches another.
@@ -46,13 +55,17 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 17] = [
+    const ODDS: [(Self, u64, u64); 21] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
         (Self::RelationshipConstraints, 3, 0),
         (Self::NumericIds, 4, 0),
         (Self::Interference, 2, 0),
         (Self::History, 9, 0),
+        (Self::Tenants, 6, 0),
+        (Self::Backups, 2, 0),
+        (Self::Retention, 2, 0),
+        (Self::FiniteDisks, 16, 0),
         (Self::Searches, 5, 0),
         (Self::WeakReads, 5, 0),
         (Self::Isolation, 3, 0),
@@ -64,6 +77,16 @@ impl Feature {
         (Self::AbandonedCommits, 10, 0),
         (Self::StorageDrills, 0, 2),
         (Self::FalseAlarms, 20, 12),
+    ];
+    /// The others need the shared graph.
+    const WITH_TENANTS: [Self; 7] = [
+        Self::Tenants,
+        Self::Backups,
+        Self::Retention,
+        Self::FiniteDisks,
+        Self::Constraints,
+        Self::Searches,
+        Self::FalseAlarms,
     ];
 }
 
@@ -107,12 +130,7 @@ impl Picker<'_> {
 }
 
 impl Swarm {
-    pub(super) fn draw(
-        picker: &mut Picker<'_>,
-        has_transactions: bool,
-        is_upgraded: bool,
-        scale: Scale,
-    ) -> Self {
+    pub(super) fn draw(picker: &mut Picker<'_>, has_transactions: bool, nodes: Nodes, scale: Scale) -> Self {
         let is_enabled = |&(feature, with, without): &(Feature, u64, u64)| {
             picker.one_in(&format!("{feature:?}"), if has_transactions { with } else { without })
         };
@@ -120,8 +138,17 @@ impl Swarm {
             Feature::ODDS.into_iter().filter(is_enabled).map(|(it, ..)| it).collect();
         let mut rounds = if scale == Scale::Benchmark { 100 } else { picker.pick("rounds", &[3, 3, 4]) };
         // The change feed does not reach back beyond an upgrade.
-        if is_upgraded || scale == Scale::Benchmark {
-            features.remove(&Feature::History);
+        if nodes.to_be_upgraded || scale == Scale::Benchmark {
+            features.retain(|it| !matches!(it, Feature::History | Feature::Tenants | Feature::FiniteDisks));
+        }
+        if nodes.only_one {
+            features.remove(&Feature::FiniteDisks);
+        }
+        if features.contains(&Feature::FiniteDisks) {
+            features.remove(&Feature::BareQuorum);
+        }
+        if features.contains(&Feature::Tenants) {
+            features.retain(|feature| Feature::WITH_TENANTS.contains(feature));
         }
         if features.contains(&Feature::History) {
             // The feed does not tell which relationships a concurrent single write has ended. Registers must keep their past.

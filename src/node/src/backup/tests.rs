@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kotoba_base::limits::SESSION_OUTCOMES_MAX;
+use kotoba_base::{level::FeatureLevel, limits::SESSION_OUTCOMES_MAX};
 use kotoba_consensus::{
-    placement::partition_of,
+    placement::{NodeId, Registers, partition_of},
     raft::{GroupId, Index, Term},
 };
 use kotoba_graph::{
@@ -16,12 +16,15 @@ use kotoba_graph::{
     read::Entity,
     testing::{create_edge, create_node, node_cid, request, rows_of, update_edge, update_node},
     transaction::{Entry, RowKey, Write, advance_bytes, entry_bytes},
+    watch::CachingStore,
 };
-use kotoba_storage::graph_store::MemoryStore;
+use kotoba_rpc::types::config::Tuning;
+use kotoba_storage::graph_store::{GraphStore, MemoryStore, TablesStore};
 use kotoba_txn::{Attempt, Holder};
 use tempfile::TempDir;
 
-use super::*;
+use super::{repartition::Rewritten, restore::REWRITTEN, *};
+use crate::state::{first_state, graph_dir};
 
 const ROUNDS: u64 = 6;
 

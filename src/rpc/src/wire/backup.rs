@@ -10,7 +10,6 @@ use crate::error::{ClusterError, ErrorCode};
 const LEVEL_KEY: &str = "kdb-backup-level";
 
 /// A request that states a level. Released nodes ignore that.
-#[cfg(not(madsim))]
 pub fn request<M>(message: M, readable: FeatureLevel) -> Request<M> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(LEVEL_KEY, readable.number().into());

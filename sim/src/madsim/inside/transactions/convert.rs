@@ -113,3 +113,22 @@ pub(super) fn request(write: &SingleWrite, operation: Id) -> (v1::Operation, Mar
     };
     (v1::Operation { kind: Some(kind) }, marks)
 }
+
+pub(super) type Rows = Vec<Vec<Value>>;
+
+/// The parameters `$0`, `$1` and so on.
+pub(super) fn positional(arguments: &[Value]) -> Map {
+    arguments.iter().enumerate().map(|(at, value)| (at.to_string().into(), value.clone())).collect()
+}
+
+pub(super) fn text(text: &str) -> Value {
+    Value::String(text.into())
+}
+
+pub(super) fn string(value: &Value) -> Option<String> {
+    if let Value::String(text) = value { Some(text.to_string()) } else { None }
+}
+
+pub(super) fn integer(value: &Value) -> i64 {
+    if let Value::Integer(number) = value { *number } else { panic!("{value:?} is no integer") }
+}

@@ -37,11 +37,11 @@ impl Stores {
         shown
     }
 
-    /// Whether the key or the value of a row in a node's store has some bytes.
-    pub(super) fn has_row(&self, node: &str, has: impl Fn(&[u8]) -> bool) -> bool {
+    /// Whether the key or the value of a row in a node's store has a text.
+    pub(super) fn has_text(&self, node: &str, text: &str) -> bool {
         let (Some(store), mut is_found) = (self.of(node), false) else { return false };
         let scanned = store.scan(&KeyRange::prefix(&[]), Order::Ascending, &mut |key, value| {
-            is_found |= has(key) || has(value);
+            is_found |= contains(key, text) || contains(value, text);
             ControlFlow::Continue(())
         });
         scanned.map(|()| is_found).expect("a healed store can be read")
@@ -50,6 +50,11 @@ impl Stores {
     fn of(&self, node: &str) -> Option<Arc<RedbStore>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(node)?.upgrade()
     }
+}
+
+pub(super) fn contains(bytes: &[u8], text: &str) -> bool {
+    let (first, rest) = text.as_bytes().split_first().expect("a text to search for is not empty");
+    (0..bytes.len()).any(|at| bytes[at] == *first && bytes[at + 1..].starts_with(rest))
 }
 
 /// Waits until no replica holds anything of a transaction, except what depends on an unavailable partition.

@@ -3,6 +3,7 @@
 //! [`worker`] runs them and writes the [`journal`], [`timestamps`] records what the database committed, and
 //! [`crate::serial`] replays the result. [`failpoints`] holds tasks at the steps of the protocol, and [`strikes`]
 //! aims faults at them. [`consumer`] follows the change feed and reads the past, and [`history`] changes it.
+//! In some runs the workers are [`tenants`] instead.
 
 mod consumer;
 mod contention;
@@ -15,6 +16,7 @@ pub(super) mod leftovers;
 mod schema;
 mod singles;
 mod strikes;
+mod tenants;
 mod timestamps;
 mod worker;
 
@@ -40,6 +42,7 @@ use madsim::{
 use self::{
     failpoints::{Failpoints, Injection},
     journal::{Journal, Phase},
+    tenants::Tenants,
     worker::Worker,
 };
 use super::{
@@ -83,6 +86,7 @@ pub(super) struct Workload {
     tasks: Vec<JoinHandle<()>>,
     journal: Arc<Mutex<Journal>>,
     failpoints: Arc<Failpoints>,
+    tenants: Option<Tenants>,
 }
 
 impl Workload {
@@ -97,8 +101,13 @@ impl Workload {
     ) -> Result<Self, Violation> {
         let failpoints = Failpoints::start(cluster, overseer, run);
         probe::install(Arc::<Failpoints>::clone(&failpoints));
-        let mut workload =
-            Self { workers: Vec::new(), tasks: Vec::new(), journal: Arc::default(), failpoints };
+        let mut workload = Self {
+            workers: Vec::new(),
+            tasks: Vec::new(),
+            journal: Arc::default(),
+            failpoints,
+            tenants: None,
+        };
         let (profile, swarm, nodes) = (&run.profile, &run.profile.swarm, cluster.nodes());
         let first = run.dice.below(Topic::Asked, 0, nodes.len() as u64) as usize;
         for (at, number) in (FIRST_WORKER..FIRST_WORKER + swarm.workers).enumerate() {
@@ -113,6 +122,11 @@ impl Workload {
                 machine.spawn(Client::connect(addresses, options)).await.expect("nobody kills a client");
             let client = client.expect("addresses and certificates are good");
             workload.workers.push((machine, Worker::new(number, client, run, &workload.journal)));
+        }
+        if swarm.has(Feature::Tenants) {
+            workload.tenants = Some(Tenants::start(&workload.workers, &run.load).await?);
+            workload.enter(Phase::Faults, Injection::Faults);
+            return Ok(workload);
         }
         if swarm.has(Feature::Constraints) && profile.begins_with_catalogue() {
             // On the empty graph, creation succeeds.
@@ -230,8 +244,21 @@ impl Workload {
     pub(super) async fn check(
         mut self,
         cluster: &Arc<Cluster>,
+        overseer: &Overseer,
         observer: &Client,
     ) -> Result<BTreeMap<&'static str, u64>, Violation> {
+        match self.tenants.take() {
+            Some(tenants) => {
+                let erased = tenants.finish(overseer).await?;
+                leftovers::are_removed(observer, cluster, None).await?;
+                erased.are_gone(cluster)?;
+            }
+            None => self.check_shared_graph(cluster, observer).await?,
+        }
+        Ok(std::mem::take(&mut lock(&self.journal).situations))
+    }
+
+    async fn check_shared_graph(&mut self, cluster: &Arc<Cluster>, observer: &Client) -> Verdict {
         if self.first().profile.swarm.has(Feature::AbandonedCommits) {
             self.abandon_commits(cluster, observer).await?;
         }
@@ -258,9 +285,8 @@ impl Workload {
             self.join().await;
             lock(&self.journal).verdict()?;
         }
-        let mut situations = std::mem::take(&mut lock(&self.journal).situations);
-        *situations.entry("commits").or_default() += commits;
-        Ok(situations)
+        *lock(&self.journal).situations.entry("commits").or_default() += commits;
+        Ok(())
     }
 
     /// A node with replicas of all partitions goes on serving eventual reads when it reaches no other.

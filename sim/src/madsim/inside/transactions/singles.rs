@@ -139,7 +139,7 @@ fn keep_causal(worker: &Worker, known: &mut Known) {
 }
 
 /// Repeats a request until its outcome is known.
-async fn execute(worker: &Worker, id: Id, write: &SingleWrite) -> Result<Receipt, ClusterError> {
+pub(super) async fn execute(worker: &Worker, id: Id, write: &SingleWrite) -> Result<Receipt, ClusterError> {
     let mut is_in_doubt = false;
     loop {
         let (operation, marks) = convert::request(write, id);

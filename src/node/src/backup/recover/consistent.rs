@@ -15,7 +15,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use super::{Plan, PlannedPartition, Survivor, Survivors, Workbench, save};
-use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, renew_constraints};
+use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, manifest::renew_constraints};
 
 /// What the directories hold and the new cluster will not.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,7 +6,10 @@ use kotoba_db_cluster::{graph::Cid, query::Value};
 use madsim::plugin::simulator;
 
 use super::{
-    super::super::disk::{Disks, End},
+    super::{
+        super::disk::{Disks, End},
+        leftovers::contains,
+    },
     Historian, require, text,
     timeline::{Change, difference, touches},
 };
@@ -110,11 +113,9 @@ impl Historian {
 
     /// A store or a file that has a text. The store's own file is redb's here, which is not scrubbed.
     fn find(&self, secret: &str) -> Option<String> {
-        let (first, rest) = secret.as_bytes().split_first()?;
-        let has =
-            |bytes: &[u8]| bytes.split(|byte| byte == first).skip(1).any(|piece| piece.starts_with(rest));
+        let has = |bytes: &[u8]| contains(bytes, secret);
         self.cluster.nodes().iter().find_map(|node| {
-            let in_rows = self.cluster.stores.has_row(&node.name(), has).then(|| "the rows".to_owned());
+            let in_rows = self.cluster.stores.has_text(&node.name(), secret).then(|| "the rows".to_owned());
             let place = in_rows.or_else(|| simulator::<Disks>().find_file(node.id, "/data/graph", has))?;
             Some(format!("{place} of {}", node.name()))
         })

@@ -14,15 +14,13 @@ mod timeline;
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_db_cluster::{
-    error::ClusterError,
-    query::{Map, Value},
-};
+use kotoba_db_cluster::{error::ClusterError, query::Value};
 use madsim::time::sleep;
 
 use self::timeline::Timeline;
 use super::{
     super::{cluster::Cluster, disk::End, verdict},
+    convert::{Rows, integer, positional, string, text},
     singles,
     worker::{WAIT_TIMEOUT, Worker, within},
 };
@@ -35,8 +33,6 @@ const STEPS: u32 = 16;
 const POLL: Duration = Duration::from_millis(250);
 /// Polls until a condition must hold.
 const POLLS_MAX: u32 = 60;
-
-type Rows = Vec<Vec<Value>>;
 
 struct Historian {
     worker: Worker,
@@ -55,10 +51,6 @@ pub(super) async fn run(worker: Worker, cluster: Arc<Cluster>) {
 
 fn require(holds: bool, what: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(Violation::new(Check::Invariant, what())) }
-}
-
-fn text(text: &str) -> Value {
-    Value::String(text.into())
 }
 
 impl Historian {
@@ -114,8 +106,7 @@ impl Historian {
     }
 
     async fn attempt(&self, statement: &str, arguments: &[Value]) -> Result<Rows, ClusterError> {
-        let named = arguments.iter().enumerate().map(|(at, value)| (at.to_string().into(), value.clone()));
-        let parameters = Map::from_iter(named);
+        let parameters = positional(arguments);
         let outcome = within(4 * WAIT_TIMEOUT, self.worker.client.cypher(statement, &parameters)).await;
         let outcome = outcome.map(|records| records.rows);
         tracing::debug!(target: "kotoba_sim", "{statement} with {arguments:?}: {outcome:?}");

@@ -7,8 +7,11 @@ use kotoba_db_cluster::{
     query::{Map, Value},
 };
 
-use super::{Historian, reads::string, require};
-use crate::check::{Check, Verdict, Violation};
+use super::{super::singles, Historian, integer, require, string};
+use crate::{
+    check::{Check, Verdict, Violation},
+    serial::{pattern::Element, single::SingleWrite},
+};
 
 const POLICY: &str =
     "CALL db.retention() YIELD period, holds CALL db.settings() YIELD value RETURN period, holds, value";
@@ -19,7 +22,18 @@ const POLICY_CHANGES: [&str; 3] = [
 ];
 
 impl Historian {
-    pub(super) async fn check_descriptions(&self) -> Verdict {
+    /// Leaves an edge in the store whose end node is deleted, with names that no other has.
+    async fn strand_edge(&mut self) -> Verdict {
+        let ids = [(); 2].map(|()| Value::Integer(self.worker.begin_turn().id));
+        let create = "CREATE (:Bystander {id: $0})-[:STRANDED {id: $1 + 1000000, stranded: 1}]->(n:Bystander {id: $1}) RETURN elementId(n)";
+        let cid = string(&self.query(create, &ids).await?[0][0]).expect("an element id is a text");
+        let deletion = SingleWrite::DeleteNode(Element { id: integer(&ids[1]), cid });
+        singles::send(&self.worker, &self.worker.begin_turn(), deletion).await;
+        self.catch_up().await
+    }
+
+    pub(super) async fn check_descriptions(&mut self) -> Verdict {
+        self.strand_edge().await?;
         let [mut labels, mut types, mut keys] = <[BTreeSet<String>; 3]>::default();
         let graph = self.timeline.present();
         for entity in graph.values() {

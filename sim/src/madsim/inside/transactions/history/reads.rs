@@ -3,7 +3,7 @@
 use kotoba_db_cluster::query::{Map, Value};
 
 use super::{
-    Historian, require, text,
+    Historian, integer, require, string, text,
     timeline::{Change, Entity, Graph, difference},
 };
 use crate::check::{Verdict, Violation};
@@ -16,14 +16,6 @@ const CHANGES: &str =
     RETURN timestamp, elementId, operation, type, start, end, before, after, cursor, commit";
 const VERSIONS: &str = "CALL db.history($0) YIELD timestamp, operation, labels, properties
     RETURN timestamp, operation, labels, properties";
-
-pub(super) fn string(value: &Value) -> Option<String> {
-    if let Value::String(text) = value { Some(text.to_string()) } else { None }
-}
-
-pub(super) fn integer(value: &Value) -> i64 {
-    if let Value::Integer(number) = value { *number } else { panic!("{value:?} is no integer") }
-}
 
 fn link(parts: [&Value; 3]) -> Option<[String; 3]> {
     let [kind, start, end] = parts.map(string);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kotoba_db_cluster::{error::ErrorCode, query::Value};
 use madsim::time::sleep;
 
-use super::{Historian, POLL, POLLS_MAX, reads::integer, require};
+use super::{Historian, POLL, POLLS_MAX, integer, require};
 use crate::check::{Verdict, Violation};
 
 impl Historian {

@@ -9,9 +9,7 @@ use kotoba_db_cluster::{
 
 use super::{
     super::super::swarm::Feature,
-    Historian, Rows,
-    reads::string,
-    require, text,
+    Historian, Rows, require, string, text,
     timeline::{Change, Entity, Graph, Timeline, difference},
 };
 use crate::check::{Verdict, Violation};

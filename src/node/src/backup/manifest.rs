@@ -1,0 +1,178 @@
+//! `backup.json`: the partitions' files, the backup's timestamp and the meta group's registers.
+
+use std::{io::Write as _, path::Path};
+
+use data_encoding::BASE64;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::{PartitionId, Register, Registers};
+use kotoba_graph::snapshot::SnapshotHeader;
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{catalogue::Catalogue, schema_history::SchemaHistory},
+};
+use kotoba_runtime::fs::{self, File};
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{MANIFEST, file_name, unusable, unwritable};
+
+/// Of a backup with partitions above the first feature level: programs that cannot do more refuse it.
+const FORMAT_LEVELS: u32 = 2;
+/// Of one with a number or registers.
+const FORMAT_NUMBERED: u32 = 3;
+/// Of one that names commits or has settings.
+const FORMAT_COMMITS: u32 = 4;
+const FORMAT: u32 = 1;
+
+/// What `backup.json` says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Manifest {
+    pub(super) format: u32,
+    /// The cluster that was saved.
+    pub cluster_id: String,
+    pub(crate) replication_factor: u32,
+    /// The backup is what the partitions hold below it. Without it: all they hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) number: Option<u64>,
+    /// The meta group's: indexes, constraints and users. Base64, with their CRC-32 behind them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    registers: Option<String>,
+    /// In order of their numbers.
+    pub partitions: Vec<SavedPartition>,
+}
+
+/// One partition of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SavedPartition {
+    pub(crate) file: String,
+    pub bytes: u64,
+    /// The log index of the state.
+    pub(crate) index: u64,
+    /// Its digest, hex.
+    pub digest: String,
+    /// Its feature level. The file says it.
+    #[serde(skip)]
+    pub(super) level: FeatureLevel,
+}
+
+impl SavedPartition {
+    pub(super) fn new(
+        partition: PartitionId,
+        bytes: u64,
+        header: &SnapshotHeader,
+        level: FeatureLevel,
+    ) -> Self {
+        let (index, digest) = (header.position.index.0, format!("{:032x}", header.digest));
+        Self { file: file_name(partition), bytes, index, digest, level }
+    }
+}
+
+impl Manifest {
+    pub fn new(cluster_id: String, replication_factor: u32, partitions: Vec<SavedPartition>) -> Self {
+        let format = match partitions.iter().map(|saved| saved.level).max().unwrap_or_default() {
+            FeatureLevel::FIRST => FORMAT,
+            level if level < FeatureLevel::COMMIT_IDS => FORMAT_LEVELS,
+            _ => FORMAT_COMMITS,
+        };
+        Self { format, cluster_id, replication_factor, number: None, registers: None, partitions }
+    }
+
+    /// The same with what the meta group has.
+    pub fn with(self, number: Option<u64>, registers: &Registers) -> Self {
+        let format = match number {
+            _ if registers.need_level_10() => FORMAT_COMMITS,
+            None if registers.version() == 0 => FORMAT,
+            _ => FORMAT_NUMBERED,
+        };
+        let registers = (registers.version() > 0).then(|| {
+            let bytes = registers.encode();
+            BASE64.encode(&[&bytes[..], &crc32fast::hash(&bytes).to_le_bytes()].concat())
+        });
+        Self { format: format.max(self.format), number, registers, ..self }
+    }
+
+    /// The same backup, restored to an earlier snapshot. Its constraints are checked again. The flag tells whether the schema
+    /// is known to be that of the time.
+    ///
+    /// # Errors
+    /// If the backup has no such snapshot.
+    pub fn rewound(self, to: Timestamp) -> Result<(Self, bool), ClusterError> {
+        let refusal = |what| ClusterError::new(ErrorCode::Usage, what);
+        let Some(own) = self.number else {
+            return Err(refusal(
+                "the backup has no timestamps: its cluster never had a transaction".to_owned(),
+            ));
+        };
+        if to.0 > own {
+            return Err(refusal(format!(
+                "timestamp {to} is later than the backup, which has timestamp {own}"
+            )));
+        }
+        let mut registers =
+            self.registers().ok_or_else(|| unusable(Path::new(MANIFEST), &"its registers are damaged"))?;
+        let (saved, mut history) = (
+            Catalogue::decode(registers.get(Register::Catalogue))?,
+            SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
+        );
+        let mut catalogue = saved.clone();
+        let is_known = history.rewind(&mut catalogue, to)?;
+        if catalogue != saved {
+            registers.set(Register::Catalogue, catalogue.encode());
+            registers.set(Register::SchemaHistory, history.encode());
+        }
+        if saved.constraints().chain(catalogue.constraints()).next().is_some() {
+            renew_constraints(&mut registers, 0)?;
+        }
+        Ok((self.with(Some(to.0), &registers), is_known))
+    }
+
+    /// The snapshot that a restore gives.
+    pub fn timestamp(&self) -> Option<Timestamp> {
+        self.number.map(Timestamp)
+    }
+
+    pub(super) fn registers(&self) -> Option<Registers> {
+        let Some(text) = &self.registers else { return Some(Registers::default()) };
+        let bytes = BASE64.decode(text.as_bytes()).ok()?;
+        let (bytes, sum) = bytes.split_last_chunk()?;
+        Registers::decode(bytes).filter(|_| crc32fast::hash(bytes).to_le_bytes() == *sum)
+    }
+
+    /// Makes a backup complete whose files are durable.
+    ///
+    /// # Errors
+    /// Where it cannot be written.
+    pub fn write(&self, dir: &Path) -> Result<(), ClusterError> {
+        let path = dir.join(MANIFEST);
+        let json = serde_json::to_vec_pretty(self).expect("texts and numbers always become JSON");
+        let written =
+            File::create(&path).and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
+        written.map_err(|error| unwritable(&path, &error))
+    }
+
+    /// Reads that of a backup.
+    ///
+    /// # Errors
+    /// Where there is none, or it is of another format.
+    pub fn read(dir: &Path) -> Result<Self, ClusterError> {
+        let path = dir.join(MANIFEST);
+        let bytes = fs::read(&path).map_err(|error| unusable(&path, &error))?;
+        let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| unusable(&path, &error))?;
+        if (FORMAT..=FORMAT_COMMITS).contains(&manifest.format) {
+            return Ok(manifest);
+        }
+        let what = format!("it has format {}, this program reads up to {FORMAT_COMMITS}", manifest.format);
+        Err(unusable(&path, &what))
+    }
+}
+
+/// Has a new cluster create its constraints again, under a version above this one.
+pub(super) fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
+    let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
+    catalogue.version = catalogue.version.max(above) + 1;
+    catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
+    registers.set(Register::Catalogue, catalogue.encode());
+    Ok(())
+}
