@@ -169,7 +169,10 @@ impl Read {
     }
 
     pub(crate) fn push(&mut self, page: graph::mvcc::ReadResponse) {
-        self.found.extend(page.found);
+        // Any edge with a name may stand for it, so those are not compared.
+        if !matches!(self.question, ReadOp::Names { .. }) {
+            self.found.extend(page.found);
+        }
         self.names.labels.extend(page.names.labels);
         self.names.properties.extend(page.names.properties);
         self.is_complete = page.resume.is_none();
