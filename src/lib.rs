@@ -65,6 +65,9 @@ pub use kotoba_client as client;
 pub use kotoba_consensus::raft;
 #[doc(inline)]
 pub use kotoba_consensus::{multiraft, placement};
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use kotoba_error as error;
 #[cfg(feature = "graph")]
 #[doc(inline)]
 pub use kotoba_graph as graph;
@@ -84,7 +87,6 @@ pub use kotoba_query as query;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use kotoba_rpc::{
-    error,
     net::secret::ClusterSecret,
     types::{
         AllowedHost, Answer, Bookmark, ClusterConfig, ClusterEvent, ClusterStats, ClusterStatus, Consistency,

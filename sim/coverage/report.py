@@ -18,6 +18,7 @@ MODULES = [
     "src/graph/src/validation",
     "src/graph/src/transaction",
     "src/graph/src/watch",
+    "src/isolation/src",
     "src/node/src/driver/read_admission",
     "src/session/src",
 ]

@@ -51,6 +51,7 @@ SCOPES = [
     Scope("transactions", "graph", "changes conflict feed guard index mvcc read_set transaction validation watch", "--layer transactions"),
     Scope("transactions", "node", "driver/fences driver/read_admission", WHOLE_PROGRAM),
     Scope("transactions", "session", "closed commit contention locks projection read schema timestamp", WHOLE_PROGRAM),
+    Scope("transactions", "isolation", ".", "--layer node"),
     Scope("history", "graph", "history", "--layer transactions"),
     Scope("history", "session", "history", WHOLE_PROGRAM),
 ]
@@ -60,6 +61,7 @@ EXCLUDED = ("tests", "invariants.rs", "abstraction.rs")
 WORKLOADS = [
     (2000, "--machine registers"),
     (1000, "--machine embedded"),
+    (1000, "--machine cypher"),
     (1000, "--machine hosts"),
     (5000, "--machine log"),
     (50, "--machine graph"),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, Transaction,
+    ClusterConfig, ClusterError, ErrorCode, KotobaCluster, NodeId, Parameters, ResourceLimits, Transaction,
     query::{Failure, Value, tck::Scene},
 };
 
@@ -27,7 +27,7 @@ impl Cluster {
         self.next_node().query(statement, Parameters::new()).await.expect(statement).rows
     }
 
-    async fn emptied(&self) -> &Self {
+    pub(crate) async fn emptied(&self) -> &Self {
         self.query("MATCH (n) DETACH DELETE n").await;
         for (kind, list) in [("CONSTRAINT", "CONSTRAINTS"), ("INDEX", "INDEXES")] {
             for row in self.query(&format!("SHOW {list} YIELD name")).await {
@@ -60,8 +60,12 @@ impl Scene for &Cluster {
     }
 }
 
-/// Clusters run one after the other, so that few cores do not cause elections.
 pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
+    with_limits(size, &ResourceLimits::default(), test);
+}
+
+/// Clusters run one after the other, so that few cores do not cause elections.
+pub(crate) fn with_limits(size: usize, limits: &ResourceLimits, test: impl AsyncFnOnce(&Cluster)) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
@@ -74,7 +78,8 @@ pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
             let peers = addresses.iter().filter(|other| *other != address).map(ToString::to_string);
             let config = ClusterConfig { partition_count: 4, ..ClusterConfig::default() };
             let builder = KotobaCluster::builder(NodeId(name.clone())).config(config).peers(peers);
-            let mut node = builder.data_dir(directory.path().join(name)).build().await.unwrap();
+            let mut node =
+                builder.limits(limits.clone()).data_dir(directory.path().join(name)).build().await.unwrap();
             drop(listener);
             node.start(*address).await.unwrap();
             cluster.nodes.push(node);

@@ -194,7 +194,7 @@ impl Transaction {
 }
 
 impl Graph for Transaction {
-    /// Unlike a node's, it also has the writes of earlier statements.
+    /// It also has the writes of earlier statements.
     fn projection(&self) -> Option<Arc<Projection>> {
         let projected = self.conditions.projection.filter(|_| self.pending_deletes.is_empty())?;
         let (nodes, relationships) = block_on(scan_all(&mut self.graph.clone())).unwrap();

@@ -8,6 +8,11 @@ use crate::{
     program,
 };
 
+fn set(address: &str, setting: &str, value: bool) {
+    let statement = format!("CALL db.settings.set('{setting}', {value}) YIELD name RETURN count(name)");
+    driver(address).run(&statement, &[]).unwrap();
+}
+
 /// Returns the cluster and its nodes' Bolt addresses.
 async fn start(nodes: usize, partitions: u32, flags: &[&str]) -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::prepare(nodes, partitions);
@@ -54,12 +59,13 @@ async fn a_commit_conflicts_with_writes_of_the_properties_that_it_has_read() {
     ];
     for partitions in [1, 4] {
         let (cluster, bolt) = start(3, partitions, &[]).await;
+        set(&bolt[0], "replay_transactions", false);
         for (case, (read, conflicts)) in [reads; 2].concat().into_iter().enumerate() {
             let (mut reader, mut writer) = (driver(&bolt[case % 3]), driver(&bolt[(case + 1) % 3]));
             let labelled = |statement: &str| statement.replace('@', &format!("Case{case}"));
             writer.run(&labelled("CREATE (:@ {x: 1, y: 1})-[:R]->(:@ {x: 1, y: 1})"), &[]).unwrap();
             reader.ask(BEGIN, &[map(&[])]).unwrap();
-            // Before its first write a transaction reads the projection, and then the store.
+            // Before its first write a transaction reads the shared projection, and then its own fork.
             let mut statements = ["CREATE (:Result)".to_owned(), labelled(read)];
             statements.rotate_left(case / reads.len());
             statements.iter().for_each(|statement| drop(reader.run(statement, &[]).unwrap()));
@@ -74,6 +80,172 @@ async fn a_commit_conflicts_with_writes_of_the_properties_that_it_has_read() {
         }
         cluster.finish();
     }
+}
+
+/// Runs a transaction's statements, another client's write, and the commit. Returns whether that succeeds.
+fn commits_beside(bolt: &[String], statements: &[&str], rivals: &[&str]) -> bool {
+    let (mut own, mut other) = (driver(&bolt[0]), driver(&bolt[1]));
+    own.ask(BEGIN, &[map(&[])]).unwrap();
+    statements.iter().for_each(|statement| drop(own.run(statement, &[]).unwrap()));
+    rivals.iter().for_each(|statement| drop(other.run(statement, &[]).unwrap()));
+    own.ask(COMMIT, &[])
+        .inspect_err(|error| assert!(error.contains("Outdated"), "{statements:?}: {error}"))
+        .is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_conflicts_at_the_boundary_of_a_predicate_and_not_beside_it() {
+    // A statement, a write that is independent of it, and a twin that changes its result.
+    let cases = [
+        ["MATCH (n:@ {k: 50}) RETURN n.k", "CREATE (:@ {k: 50.5})", "CREATE (:@ {k: 50.0})"],
+        ["MATCH (n:@) WHERE n.k IN [50, 51] RETURN n.k", "CREATE (:@ {k: 52})", "CREATE (:@ {k: 51})"],
+        [
+            "MATCH (n:@) WHERE 50 <= n.k <= 55 RETURN collect(n.k)",
+            "CREATE (:@ {k: 55.001}), (:@ {k: '52'})",
+            "CREATE (:@ {k: 55.0})",
+        ],
+        [
+            "MATCH (n:@) WHERE 50 <= n.k < 55 RETURN collect(n.k)",
+            "MATCH (n:@ {k: 49}) SET n.k = 0",
+            "MATCH (n:@ {k: 50}) SET n.k = 0",
+        ],
+        [
+            "MATCH (n:@) WHERE 50 < n.k < 51 RETURN count(n)",
+            "CREATE (:@ {k: 51.001})",
+            "CREATE (:@ {k: 50.999})",
+        ],
+        [
+            "MATCH (n:@) WHERE n.k >= 0 RETURN n.k ORDER BY n.k LIMIT 2",
+            "CREATE (:@ {k: 90})",
+            "CREATE (:@ {k: 0.999})",
+        ],
+        ["MATCH (n:@) RETURN n.k ORDER BY n.k DESC LIMIT 2", "CREATE (:@ {k: 5})", "CREATE (:@)"],
+        [
+            "MATCH (n:@) WHERE n.name STARTS WITH 'w50' RETURN n.name",
+            "CREATE (:@ {name: 'w5'})",
+            "CREATE (:@ {name: 'w50~'})",
+        ],
+        [
+            "MATCH ()-[r:R@ {k: 50}]->() RETURN r.k",
+            "MATCH ()-[r:R@ {k: 51}]->() SET r.k = 52",
+            "MATCH ()-[r:R@ {k: 49}]->() SET r.k = 50",
+        ],
+        [
+            "MATCH (h:@ {k: 0}), (n:@ {k: 1 + #}) MERGE (h)-[:TO]->(n)",
+            "MATCH (h:@ {k: 0}), (n:@ {k: 9}) CREATE (h)-[:TO]->(n)",
+            "MATCH (h:@ {k: 0}), (n:@ {k: 2}) CREATE (h)-[:TO]->(n)",
+        ],
+        [
+            "MATCH (h:@ {k: 0}), (n:@ {k: 1 + #}) MERGE (n)-[:TO]->(h)",
+            "MATCH (h:@ {k: 0}), (n:@ {k: 1}) CREATE (h)-[:TO]->(n)",
+            "MATCH (h:@ {k: 0}), (n:@ {k: 2}) CREATE (n)-[:TO]->(h)",
+        ],
+        [
+            "MERGE (h:@ {k: 0}) SET h.v = 1 RETURN h.name",
+            "MERGE (h:@ {k: 0}) SET h.v = 1",
+            "MERGE (h:@ {k: 0}) SET h.name = 'x'",
+        ],
+        [
+            "CALL db.index.vector.queryNodes('V@', 1, [50.25]) YIELD node RETURN node.k",
+            "CREATE (:@ {e: [50.501]})",
+            "CREATE (:@ {e: [50.499]})",
+        ],
+        [
+            "CALL db.index.fulltext.queryNodes('T@', 'w50') YIELD node RETURN node.k",
+            "CREATE (:@ {name: 'w500'})",
+            "CREATE (:@ {name: 'a W50'})",
+        ],
+        [
+            "CALL db.index.fulltext.queryNodes('T@', 'w50') YIELD score RETURN score",
+            "CREATE ({name: 'w500'})",
+            "CREATE (:@ {name: 'w500'})",
+        ],
+    ];
+    let setup = [
+        ("", "UNWIND range(0, 99) AS k CREATE (n:@ {k: k, v: 1, name: 'w' + k, e: [k]})-[:R@ {k: k}]->(n)"),
+        ("n.k", "CREATE INDEX FOR (n:@) ON (n.k)"),
+        ("n.name", "CREATE INDEX FOR (n:@) ON (n.name)"),
+        (
+            "V@",
+            "CREATE VECTOR INDEX V@ FOR (n:@) ON n.e OPTIONS {indexConfig: {`vector.similarity_function`: 'euclidean'}}",
+        ),
+        ("T@", "CREATE FULLTEXT INDEX T@ FOR (n:@) ON EACH [n.name]"),
+        ("", "CALL db.awaitIndexes()"),
+        // The projection builds its indexes after a round, and before the next.
+        ("", "MATCH (n:@) SET n.round = 1"),
+        ("", "MATCH (n:@) SET n.round = 2"),
+    ];
+    for partitions in [1, 4] {
+        let (cluster, bolt) = start(3, partitions, &[]).await;
+        let mut admin = driver(&bolt[0]);
+        for (case, [statement, independent, twin]) in [cases; 2].concat().into_iter().enumerate() {
+            if case == cases.len() {
+                set(&bolt[0], "replay_transactions", false);
+                set(&bolt[0], "skip_unchanged_writes", true);
+            }
+            let named = |text: &str| text.replace('@', &format!("Case{case}"));
+            for (_, text) in setup.iter().filter(|(need, _)| statement.contains(need)) {
+                admin.run(&named(text), &[]).unwrap();
+            }
+            for (rival, turn) in [(independent, "0"), (twin, "1")] {
+                let commits = commits_beside(
+                    &bolt,
+                    &[&named(statement).replace('#', turn), "CREATE (:Audit)"],
+                    &[&named(rival)],
+                );
+                assert_eq!(
+                    commits,
+                    turn == "0",
+                    "case {case} on {partitions} partitions: {statement} beside {rival}"
+                );
+            }
+        }
+        cluster.finish();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_commits_only_what_the_client_was_told() {
+    let cases = [
+        ("CREATE (n:New {r: rand(), at: timestamp()}) RETURN n, id(n), randomUUID()", true),
+        ("MATCH (n:@) RETURN n.v >= 0", true),
+        ("MATCH (n:@) RETURN n.v", false),
+        ("MATCH (n:@) WHERE n.v > 0 RETURN 1", false),
+        ("MATCH (n:@) WHERE n.v > 0 CREATE (:New)", false),
+        ("MATCH (n:@) RETURN 0 / (1 - n.v)", false),
+        ("CALL db.timestamp() YIELD timestamp RETURN 1", false),
+    ];
+    let (cluster, bolt) = start(3, 4, &[]).await;
+    let mut admin = driver(&bolt[2]);
+    for (case, (statement, commits)) in cases.into_iter().enumerate() {
+        let named = |text: &str| text.replace('@', &format!("Case{case}"));
+        admin.run(&named("CREATE (:@ {v: 0})"), &[]).unwrap();
+        let increment = named("MATCH (n:@) SET n.v = n.v + 1");
+        assert_eq!(
+            commits_beside(&bolt, &[&named(statement), &increment], &[&increment]),
+            commits,
+            "{statement}"
+        );
+        assert_count(&mut admin, &named("MATCH (n:@) RETURN n.v AS x"), 1 + usize::from(commits));
+    }
+    assert_count(&mut admin, "MATCH (n:New) RETURN count(n) AS x", 1);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_by_unique_key_conflicts_with_a_duplicate_after_the_constraint_is_dropped() {
+    let (cluster, bolt) = start(3, 4, &[]).await;
+    let mut admin = driver(&bolt[0]);
+    let setup = [
+        "CREATE CONSTRAINT key FOR (n:User) REQUIRE n.id IS UNIQUE",
+        "CREATE (:User {id: 1})",
+        "MATCH (n:User) SET n.round = 1",
+    ];
+    setup.iter().for_each(|text| drop(admin.run(text, &[]).unwrap()));
+    let update = ["MATCH (n:User {id: 1}) SET n.seen = true RETURN count(n)"];
+    assert!(!commits_beside(&bolt, &update, &["DROP CONSTRAINT key", "CREATE (:User {id: 1})"]));
+    assert_count(&mut admin, "MATCH (n:User {id: 1}) SET n.seen = true RETURN count(n) AS x", 2);
+    cluster.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -105,7 +105,7 @@ impl Partition {
         let response = self.read(request);
         let bytes = postcard::to_allocvec(&(1_u64, &response)).expect("plain data always encodes");
         // A conflict names an entity, and has no block.
-        if !matches!(request.question, ReadOp::Conflicts(_)) {
+        if !matches!(request.question, ReadOp::Conflicts(_) | ReadOp::Candidates(_)) {
             assert_eq!(decode_read_response(&bytes).expect("the response decodes").bytes, bytes);
         }
         if !response.met.is_empty() {

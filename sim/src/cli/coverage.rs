@@ -64,6 +64,9 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         Engine::World if subject.has_transactions() => {
             transactions::EXPECTED.map(|(situation, seeds)| (situation.name(), seeds * MARGIN)).to_vec()
         }
+        Engine::World if subject.machine == Some(MachineName::Cypher) => {
+            transactions::EXPECTED_OF_CYPHER.map(|situation| (situation.name(), 200)).to_vec()
+        }
         Engine::World if subject.machine == Some(MachineName::Hosts) => {
             hosts::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }

@@ -36,6 +36,8 @@ pub(super) enum MachineName {
     Embedded,
     /// Transactions over several partitions: the protocol without replication, or Cypher with --engine madsim.
     Transactions,
+    /// Cypher transactions with a projection and search indexes, on the same partitions without replication.
+    Cypher,
     /// `Member` and `Host` through their public API, with their own scheduler.
     Hosts,
     /// The write-ahead log alone, against a model.
@@ -51,6 +53,7 @@ impl MachineName {
             Self::Upgrades => "upgrades",
             Self::Embedded => "embedded",
             Self::Transactions => "transactions",
+            Self::Cypher => "cypher",
             Self::Hosts => "hosts",
             Self::Log => "log",
         }
@@ -64,6 +67,7 @@ impl MachineName {
             Self::Upgrades => machine::<ExactlyOnce<Upgrades>>(),
             Self::Embedded => machine::<ExactlyOnce<Embedded<EmbeddedRegisters>>>(),
             Self::Transactions => &Standalone(transactions::run),
+            Self::Cypher => &Standalone(transactions::run_cypher),
             Self::Hosts => &Standalone(hosts::run),
             Self::Log => &Standalone(log::run),
         }

@@ -1,11 +1,12 @@
 //! Randomized transactions on one to three graph partitions.
 //!
 //! Production code runs wherever it does no I/O: the protocol ([`kotoba_db_cluster::txn`]), the graph state machine, its
-//! snapshots and its MVCC reads. Raft and the node's asynchronous drivers are modelled.
+//! snapshots, its MVCC reads, and the transaction ([`kotoba_isolation`]) with the query engine.
+//! Raft and the node's asynchronous drivers are modelled.
 //!
 //! | module | role |
 //! |---|---|
-//! | `workload` | generates transactions, single operations and constraints |
+//! | `workload` | generates transactions of rows or of Cypher, single operations and constraints |
 //! | `node` | drives proposals, reads, commits and lock cleanup, like `src/session` |
 //! | `cluster` | logs, replicas and the timestamp oracle |
 //! | `faults` | leader changes, outages, restarts and duplicates |
@@ -53,6 +54,7 @@ use kotoba_db_cluster::bounds;
 
 use self::{executor::Sim, profile::Profile, world::World};
 use crate::{
+    check::Verdict,
     choice::{Chooser, Source},
     runner::{Outcome, Reading, caught},
     situations::Situation,
@@ -81,16 +83,37 @@ pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::EdgeRefused, 1_000),
 ];
 
-/// Runs the choices of a source.
+pub(crate) const EXPECTED_OF_CYPHER: [Situation; 5] = [
+    Situation::Elected,
+    Situation::WriteAnswered,
+    Situation::TransactionCommitted,
+    Situation::TransactionAborted,
+    Situation::LockedRowRead,
+];
+
+/// Runs the choices of a source, with transactions that read and write rows.
 pub(crate) fn run(source: impl Source + 'static, trace: Trace) -> Reading {
     let mut choices = Chooser::new(source);
-    let profile = Profile::draw(&mut choices);
+    run_with(Profile::draw(&mut choices), choices, trace, |sim| {
+        sim.block_on(workload::run(sim.clone()))?;
+        sim.with(|world| checker::check(&world.history))
+    })
+}
+
+/// The same with transactions of Cypher statements.
+pub(crate) fn run_cypher(source: impl Source + 'static, trace: Trace) -> Reading {
+    let mut choices = Chooser::new(source);
+    run_with(Profile::draw(&mut choices), choices, trace, |sim| {
+        sim.block_on(workload::cypher::run(sim.clone()))
+    })
+}
+
+fn run_with(profile: Profile, choices: Chooser, trace: Trace, workload: fn(&Sim) -> Verdict) -> Reading {
     let _bounds = bounds::shrink(profile.bounds);
     let sim = Sim::new(World::new(profile, choices, trace));
     let verdict = caught(|| {
         node::start(&sim);
-        sim.block_on(workload::run(sim.clone()))?;
-        sim.with(|world| checker::check(&world.history))
+        workload(&sim)
     });
     let violation = verdict.unwrap_or_else(|panic| Err(cluster::livelock().unwrap_or(panic))).err();
     let world = sim.into_world();

@@ -71,11 +71,18 @@ fn a_mutated_run_is_another_run_and_can_be_kept_in_a_file() {
 #[test]
 fn every_part_runs_within_any_budget() {
     let text = Workspace::new("spent").run("", "$SIM suite --budget 0.000001s", 0);
-    for part in ["registers", "graph", "upgrades", "transactions", "madsim transactions", "madsim operations"]
-    {
+    for part in [
+        "registers",
+        "graph",
+        "upgrades",
+        "transactions",
+        "cypher",
+        "madsim transactions",
+        "madsim operations",
+    ] {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 26 of 26 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 28 of 28 parts"), "{text}");
 }
 
 #[test]

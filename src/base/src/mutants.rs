@@ -92,7 +92,7 @@ pub enum Layer {
     Transactions,
     /// In `host`.
     Host,
-    /// In the node's shell: shows only in the whole program.
+    /// In a node's transactions, queries or shell: shows only where those run.
     Node,
 }
 

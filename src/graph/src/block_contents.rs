@@ -56,7 +56,6 @@ impl<'b> BlockContents<'b> {
     }
 
     /// The names of the properties that are null.
-    #[cfg(feature = "node")]
     pub fn null_names(block: &'b [u8]) -> Result<Vec<&'b str>, DagCborError> {
         const NULL: u8 = 0xf6;
         let mut names = Vec::new();

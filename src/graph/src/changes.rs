@@ -9,11 +9,11 @@
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
-use kotoba_txn::{Timestamp, WriteKeys};
+use kotoba_txn::Timestamp;
 
 use super::{
     Cid, Kind,
-    conflict::Subject,
+    conflict::{Subject, Versions},
     cursor::{Cursor, Row},
     rows::{self, CHANGE, KEY_PREFIX, When},
     stored::{Rows, Stored},
@@ -172,11 +172,11 @@ impl ChangeRow {
         entity.ok_or(StoreError::Damaged("the entity of a change row"))
     }
 
-    /// Reads both versions, and returns their conflict keys.
-    pub(super) fn write_keys(self, group: GroupId, get: Getter<'_>) -> Result<WriteKeys, StoreError> {
+    /// Reads the version and its predecessor.
+    pub(super) fn versions(self, group: GroupId, get: Getter<'_>) -> Result<Versions, StoreError> {
         let entity = self.entity(group, get)?;
         let mut block = |index| entity.version_at(index, get).map(|(_, block)| block);
         let (before, after) = (self.predecessor.map(&mut block).transpose()?, block(self.when.index)?);
-        Subject::of_row(&entity)?.write_keys(before.as_deref(), &after)
+        Ok(Versions { subject: Subject::of_row(&entity)?, before, after })
     }
 }

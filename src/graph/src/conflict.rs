@@ -6,14 +6,16 @@
 //! | nodes by labels and values | node, each label, each value |
 //! | edges by type or endpoint | edge, type, source or target |
 //! | edges by type and values | edge, type, each value |
+//! | edges between two nodes | edge, type, source, target |
 //! | any edge that was found | detached, its source |
 //!
 //! The last row is needed because a single write deletes a node without new versions of its edges. Readers look targets up by
 //! identity.
 
+use bytes::Bytes;
 use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::{ConflictKey, Predicate, WriteKeys};
-use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     Block, Marks, Properties, Value,
@@ -71,10 +73,16 @@ pub(super) fn deletion_of(node: &Identity) -> Predicate {
 }
 
 fn narrow(kind: u8, parts: &[&[u8]]) -> ConflictKey {
-    let mut hasher = Xxh3Default::new();
-    hasher.update(&[kind]);
-    parts.iter().for_each(|part| hasher.update(part));
-    ConflictKey::narrow(hasher.digest())
+    // Setting up a streaming hasher takes longer than hashing a key.
+    let (mut short, mut length) = ([kind; 64], 1);
+    for part in parts {
+        let Some(room) = short.get_mut(length..length + part.len()) else {
+            return ConflictKey::narrow(xxh3_64(&[&[kind], &parts.concat()[..]].concat()));
+        };
+        room.copy_from_slice(part);
+        length += part.len();
+    }
+    ConflictKey::narrow(xxh3_64(&short[..length]))
 }
 
 /// Reports the predicates of a read.
@@ -83,18 +91,18 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
         ReadOp::Nodes(nodes) => nodes.iter().for_each(|node| add(vec![NODE, identity(node)])),
         ReadOp::Edges(edges) => edges.iter().for_each(|edge| add(vec![EDGE, identity(edge)])),
         ReadOp::NodesLike(filters) => filters.iter().for_each(|filter| add(passing(NODE, filter))),
-        ReadOp::EdgesLike(types) => edge_predicates(types, None, add),
+        ReadOp::EdgesLike(types) => edge_predicates(types, &[], add),
         ReadOp::Out(Ends { nodes, labels }) => {
-            nodes.iter().for_each(|node| edge_predicates(labels, Some(source(node)), add));
+            nodes.iter().for_each(|node| edge_predicates(labels, &[source(node)], add));
         }
         ReadOp::In(Ends { nodes, labels }) => {
-            nodes.iter().for_each(|node| edge_predicates(labels, Some(target(node)), add));
+            nodes.iter().for_each(|node| edge_predicates(labels, &[target(node)], add));
         }
         ReadOp::Names { of_edges: false } => add(vec![NODE]),
         ReadOp::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
         ReadOp::Changes(_) | ReadOp::History(_) => add(Vec::new()),
         // An id has no conflict key: whoever seeks one records the entity that it finds, or else a scan.
-        ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::NumericIds(_) => {}
+        ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Candidates(_) | ReadOp::NumericIds(_) => {}
     }
 }
 
@@ -104,11 +112,28 @@ pub(super) fn passing(kind: ConflictKey, Filter { labels, equal }: &Filter) -> P
     [kind].into_iter().chain(labels.iter().map(|name| label(name))).chain(values).collect()
 }
 
-fn edge_predicates(types: &[String], end: Option<ConflictKey>, add: &mut dyn FnMut(Predicate)) {
+pub(super) fn edge_predicates(
+    types: &[impl AsRef<str>],
+    ends: &[ConflictKey],
+    add: &mut dyn FnMut(Predicate),
+) {
     if types.is_empty() {
-        add([EDGE].into_iter().chain(end).collect());
+        add([&[EDGE], ends].concat());
     }
-    types.iter().for_each(|name| add([EDGE, label(name)].into_iter().chain(end).collect()));
+    types.iter().for_each(|name| add([&[EDGE, label(name.as_ref())], ends].concat()));
+}
+
+/// The blocks before and after one write.
+pub(super) struct Versions {
+    pub(super) subject: Subject,
+    pub(super) before: Option<Bytes>,
+    pub(super) after: Bytes,
+}
+
+impl Versions {
+    pub(super) fn keys(&self) -> Result<WriteKeys, StoreError> {
+        self.subject.write_keys(self.before.as_deref(), &self.after)
+    }
 }
 
 /// What all versions of an entity have in common.

@@ -67,7 +67,7 @@ pub struct ProjectionRefresher<S> {
     /// The timestamp of the latest round.
     target: Timestamp,
     /// The generations of the live nodes that were deleted and created again.
-    generations: BTreeMap<Identity, u64>,
+    generations: Arc<BTreeMap<Identity, u64>>,
     /// Edges that are visible before their target is, by target and identity, with their source's generation. Single writes take
     /// their timestamps from the clocks of different partitions.
     parked: BTreeMap<(Identity, Identity), (Found, u64)>,
@@ -88,7 +88,7 @@ impl<S: Sink> ProjectionRefresher<S> {
             sink,
             through: None,
             target: Timestamp::ZERO,
-            generations: BTreeMap::new(),
+            generations: Arc::default(),
             parked: BTreeMap::new(),
             parked_bytes: 0,
             unknown_targets: BTreeSet::new(),
@@ -116,6 +116,11 @@ impl<S: Sink> ProjectionRefresher<S> {
     /// The nodes that parked edges wait for. A reader of edges depends on their absence.
     pub fn awaited_targets(&self) -> BTreeSet<Identity> {
         self.parked.keys().map(|(target, _)| *target).collect()
+    }
+
+    /// The generations of the live nodes that are past their first.
+    pub fn generations(&self) -> &Arc<BTreeMap<Identity, u64>> {
+        &self.generations
     }
 
     /// Begins a round. `changed` are the partitions that may have a version or an intent from [`Self::through`] on: at first, all.
@@ -219,12 +224,14 @@ impl<S: Sink> ProjectionRefresher<S> {
         let is_next_generation = node.generation != self.generation(&id) && !mutant!(M340);
         if node.deleted || is_next_generation {
             self.sink.remove_node(&id);
-            self.generations.remove(&id);
+            if self.generations.contains_key(&id) {
+                Arc::make_mut(&mut self.generations).remove(&id);
+            }
         }
         if !node.deleted {
             self.sink.put_node(node);
-            if node.generation != Generation::FIRST.0 {
-                self.generations.insert(id, node.generation);
+            if node.generation != self.generation(&id) {
+                Arc::make_mut(&mut self.generations).insert(id, node.generation);
             }
         }
         let is_due = |_: &_, (edge, _): &mut (Found, u64)| target_generation(edge) <= node.generation;

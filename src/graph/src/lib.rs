@@ -79,6 +79,8 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use self::block_contents::BlockContents;
 pub use self::{
     block::{Block, EdgeBlock, Generation, Kind, Marks, NodeBlock, VersionBlock},
     cid::{Cid, CidError},
@@ -97,7 +99,6 @@ pub use self::{
 #[cfg(feature = "node")]
 #[doc(hidden)]
 pub use self::{
-    block_contents::BlockContents,
     layout::is_of_old_release,
     live_nodes::SharedLiveNodes,
     machine::ApplyResult,

@@ -10,7 +10,7 @@ use kotoba_txn::{ConflictKey, Predicate, Predicates, PropertySet, ReadKeys, Time
 
 use super::{
     conflict,
-    mvcc::{Filter, ReadOp, ReadResponse},
+    mvcc::{Filter, Identity, ReadOp, ReadResponse},
     validation::ConflictQuery,
 };
 
@@ -78,6 +78,34 @@ impl ReadSet {
         self.insert(None, conflict::passing(conflict::EDGE, filter));
     }
 
+    /// Adds a node that was read by identity, in its partition.
+    pub fn add_node(&mut self, partition: GroupId, node: &Identity) {
+        self.insert(Some(partition), vec![conflict::NODE, conflict::identity(node)]);
+    }
+
+    /// Adds the edges of some types, or of all, from one node to another. `partition` is the source's.
+    pub fn add_edges_between(
+        &mut self,
+        partition: GroupId,
+        [source, target]: [&Identity; 2],
+        types: &[Arc<str>],
+    ) {
+        self.has_edges = true;
+        let ends = [conflict::source(source), conflict::target(target)];
+        conflict::edge_predicates(types, &ends, &mut |predicate| self.insert(Some(partition), predicate));
+    }
+
+    /// Adds all reads of another set.
+    pub fn extend(&mut self, other: &Self) {
+        self.has_edges |= other.has_edges;
+        self.searched.extend(&other.searched);
+        self.properties.extend(&other.properties);
+        let local = other.local.iter().map(|(partition, predicates)| (Some(*partition), predicates));
+        for (partition, predicates) in local.chain([(None, &other.shared)]) {
+            predicates.iter().for_each(|predicate| self.insert(partition, predicate.to_vec()));
+        }
+    }
+
     /// Adds what the results of a read depend on: an edge vanishes with its source.
     pub fn add_results(&mut self, partition: GroupId, page: &ReadResponse) {
         let mut last = None;
@@ -142,8 +170,13 @@ impl ReadSet {
     #[must_use]
     pub fn within(&self, partition: GroupId, properties: &PropertySet) -> Option<ReadKeys> {
         let is_within = self.partitions().all(|read| read == partition || mutant!(M246));
-        (is_within && self.len <= bound!(SMALL_PREDICATES_MAX, 3))
-            .then(|| ReadKeys { predicates: self.predicates().collect(), properties: self.with(properties) })
+        (is_within && self.len <= bound!(SMALL_PREDICATES_MAX, 3)).then(|| self.keys(properties))
+    }
+
+    /// All predicates, whichever partitions they are for.
+    #[must_use]
+    pub fn keys(&self, properties: &PropertySet) -> ReadKeys {
+        ReadKeys { predicates: self.predicates().collect(), properties: self.with(properties) }
     }
 
     /// Begins to validate the reads of a transaction that started at `since`.
@@ -233,6 +266,11 @@ impl Validation<'_> {
         };
         let count = self.queue.iter().take(bound!(ROUND_REQUESTS_MAX)).take_while(fits).count();
         self.queue.drain(..count).collect()
+    }
+
+    /// Leaves out all other partitions.
+    pub fn restrict_to(&mut self, partitions: &[GroupId]) {
+        self.queue.retain(|check| partitions.contains(&check.partition));
     }
 
     /// Takes a response. Returns false if the transaction has a conflict.

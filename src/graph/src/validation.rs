@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
-use kotoba_txn::{Holder, ReadKeys, Timestamp, Validity, WriteKeys};
+use kotoba_txn::{Holder, ReadKeys, Timestamp, Validity};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Cid,
     changes::{self, ChangeRow, ChangeScan, Getter},
-    conflict::Subject,
+    conflict::{Subject, Versions},
     cursor::Cursor,
     level,
     machine::Applying,
-    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until},
+    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until, ends_life},
     rows::{self, HELD, KEY_PREFIX},
     stored::Stored,
     transaction::{Intent, all_holders, attempt_part, split_held_key},
@@ -26,6 +26,9 @@ use super::{
 
 /// Change rows that one response covers.
 const PAGE_ROWS: usize = 16_384;
+
+/// Bytes of the candidates in one response.
+const CANDIDATE_BYTES_MAX: usize = 256 << 10;
 /// Change rows and intents that a one-phase commit examines while it is applied. Part of the log format.
 const ONE_PHASE_ROWS_MAX: usize = 1024;
 /// So many bytes of the blocks that are read count as one more row, in both limits. Part of the log format.
@@ -53,12 +56,64 @@ pub(super) fn validate(
     if !level::has_changes_since(view, group, query.since)? && !mutant!(M321) {
         return Ok(conflict(Identity::default()));
     }
-    let met = conflicting_holders(view, group, request, &query.reads, hints.locked.as_ref())?;
+    let is_conflict = &mut |intent: Versions| Ok(query.reads.conflicts(&intent.keys()?));
+    let met = conflicting_holders(view, group, request, hints.locked.as_ref(), is_conflict)?;
     match met.is_empty() {
         true => scan_changes(view, group, request, query, hints.changes.as_deref()),
         false if query.is_probe => Ok(conflict(Identity::default())),
         false => Ok(ReadResponse { met, ..ReadResponse::default() }),
     }
+}
+
+/// Answers [`ReadOp::Candidates`]. There is no second page: it would have another view.
+pub(super) fn candidates(
+    view: &dyn ReadView,
+    group: GroupId,
+    request: &ReadRequest<&ReadOp>,
+    query: &ConflictQuery,
+    hints: &Hints,
+) -> Result<ReadResponse, StoreError> {
+    let incomplete = ReadResponse { resume: Some(Vec::new()), ..ReadResponse::default() };
+    if !level::has_changes_since(view, group, query.since)? {
+        return Ok(incomplete);
+    }
+    let (mut found, mut bytes, mut examined) = (Vec::new(), 0, 0);
+    let mut overflows = |write: Versions| {
+        examined += 1 + write.after.len() / ROW_BYTES;
+        if query.reads.conflicts(&write.keys()?) {
+            let of = u32::from(matches!(write.subject, Subject::Edge(_)));
+            for block in write
+                .before
+                .into_iter()
+                .filter(|_| !mutant!(M403))
+                .chain([write.after])
+                .filter(|block| !ends_life(block))
+            {
+                bytes += size_of::<Found>() + block.len();
+                found.push(Found { of, block: block.into(), ..bare(Identity::default()) });
+            }
+        }
+        Ok(bytes > bound!(CANDIDATE_BYTES_MAX, 2048) || examined > PAGE_ROWS.min(request.limit as usize))
+    };
+    if !mutant!(M404)
+        && !conflicting_holders(view, group, request, hints.locked.as_ref(), &mut overflows)?.is_empty()
+    {
+        return Ok(incomplete);
+    }
+    let mut rows = ChangeScan::new(
+        view,
+        changes::range(group, query.since, request.timestamp),
+        None,
+        hints.changes.as_deref(),
+    );
+    while let Some((key, row)) = rows.next()? {
+        if overflows(ChangeRow::parse(&key, &row)?.versions(group, &mut |key| view.get(key))?)? {
+            return Ok(incomplete);
+        }
+    }
+    // The hints decide the order in which intents are visited, and must not show in a response.
+    found.sort_unstable_by(|left, right| (left.of, &left.block[..]).cmp(&(right.of, &right.block[..])));
+    Ok(ReadResponse { found, ..ReadResponse::default() })
 }
 
 fn scan_changes(
@@ -77,7 +132,9 @@ fn scan_changes(
         }
         let change = ChangeRow::parse(&key, &row)?;
         examined += 1;
-        if query.reads.conflicts(&change.write_keys(group, &mut |key| counted(view.get(key), &mut examined))?)
+        if query
+            .reads
+            .conflicts(&change.versions(group, &mut |key| counted(view.get(key), &mut examined))?.keys()?)
         {
             return Ok(conflict(*change.identity.digest()));
         }
@@ -88,13 +145,13 @@ fn scan_changes(
     Ok(ReadResponse::default())
 }
 
-/// The transactions with an intent that conflicts, and that was locked before the validator's admission.
+/// The transactions with an intent that was locked before the validator's admission, and `is_conflict`.
 fn conflicting_holders(
     view: &dyn ReadView,
     group: GroupId,
     request: &ReadRequest<&ReadOp>,
-    reads: &ReadKeys,
     intents: Option<&BTreeSet<Vec<u8>>>,
+    is_conflict: &mut dyn FnMut(Versions) -> Result<bool, StoreError>,
 ) -> Result<Vec<Holder>, StoreError> {
     let mut met = BTreeSet::new();
     let mut is_met = |key: &[u8]| -> Result<bool, StoreError> {
@@ -103,7 +160,7 @@ fn conflicting_holders(
         let is_met = intent.since <= request.admitted.0
             && !request.ignored.contains(&intent.holder.attempt)
             && !met.contains(&intent.holder)
-            && reads.conflicts(&intent_keys(group, key, &intent, &mut |key| view.get(key))?);
+            && is_conflict(intent_versions(group, key, &intent, &mut |key| view.get(key))?)?;
         Ok(is_met && met.insert(intent.holder))
     };
     if let Some(intents) = intents {
@@ -125,20 +182,20 @@ fn conflicting_holders(
     Ok(met.into_iter().collect())
 }
 
-/// The keys of the version that an intent would become. Its lock keeps the predecessor current.
-pub(super) fn intent_keys(
+/// The version that an intent would become. Its lock keeps the predecessor current.
+fn intent_versions(
     group: GroupId,
     key: &[u8],
     intent: &Intent,
     get: Getter<'_>,
-) -> Result<WriteKeys, StoreError> {
+) -> Result<Versions, StoreError> {
     let identity: &Identity = key.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
     let row = [&rows::group_prefix(group)[..], &key[KEY_PREFIX..]].concat();
-    let after = intent.then.as_ref().unwrap_or(&intent.block);
-    match Stored::edge_at(Cid::from_digest(*identity), row, get)? {
-        Some(current) => Subject::of_row(&current)?.write_keys(Some(&current.block), after),
-        None => Subject::of_first_block(identity, &intent.block)?.write_keys(None, after),
-    }
+    let after = intent.then.as_ref().unwrap_or(&intent.block).clone().into();
+    Ok(match Stored::edge_at(Cid::from_digest(*identity), row, get)? {
+        Some(current) => Versions { subject: Subject::of_row(&current)?, before: Some(current.block), after },
+        None => Versions { subject: Subject::of_first_block(identity, &intent.block)?, before: None, after },
+    })
 }
 
 /// Adds the cost of a large row to the work of a validation.
@@ -147,16 +204,11 @@ fn counted(row: Result<Option<Bytes>, StoreError>, rows: &mut usize) -> Result<O
 }
 
 fn conflict(identity: Identity) -> ReadResponse {
-    let found = Found {
-        of: 0,
-        identity,
-        version: identity,
-        generation: 0,
-        deleted: false,
-        edge: None,
-        block: Vec::new(),
-    };
-    ReadResponse { found: vec![found], ..ReadResponse::default() }
+    ReadResponse { found: vec![bare(identity)], ..ReadResponse::default() }
+}
+
+fn bare(identity: Identity) -> Found {
+    Found { of: 0, identity, version: identity, generation: 0, deleted: false, edge: None, block: Vec::new() }
 }
 
 impl Applying<'_> {
@@ -185,7 +237,7 @@ impl Applying<'_> {
                     return Ok(Validity::Unknown);
                 }
                 let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
-                if reads.conflicts(&ChangeRow::parse(&key, &row)?.write_keys(group, get)?) {
+                if reads.conflicts(&ChangeRow::parse(&key, &row)?.versions(group, get)?.keys()?) {
                     return Ok(Validity::Conflict);
                 }
             }
@@ -203,7 +255,7 @@ impl Applying<'_> {
             let get = &mut |key: &[u8]| counted(self.overlay.peek(key), &mut examined);
             let intent = Intent::parse(&get(&key)?.ok_or_else(damaged)?)?;
             // Only a reader can ask the primary whether that transaction commits.
-            if reads.conflicts(&intent_keys(group, &key, &intent, get)?) || examined > rows_max {
+            if reads.conflicts(&intent_versions(group, &key, &intent, get)?.keys()?) || examined > rows_max {
                 return Ok(Validity::Unknown);
             }
         }

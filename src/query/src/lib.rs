@@ -106,6 +106,7 @@ pub use self::{
 pub use self::{
     effect::Effect,
     eval::Same,
+    graph::{BoxFuture, PreciseGraph, PreciseRead, RelationshipsBetween, Selection},
     literal::Literal,
     meter::map_bytes,
     parser::{before_password, outline},

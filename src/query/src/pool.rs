@@ -57,6 +57,10 @@ impl Share {
         Self { pool, holder, bytes: 0, bytes_max }
     }
 
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Records bytes that are allocated already, even beyond a limit. The error names that limit.
     pub fn hold(&mut self, bytes: usize) -> Result<(), String> {
         let others = self.pool.total.fetch_add(bytes, Relaxed);

@@ -122,6 +122,19 @@ impl Statement {
         self.bound.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
     }
 
+    /// Whether its result depends on nothing but the graph, its parameters and its context: not on a file, a timestamp or history.
+    #[doc(hidden)]
+    pub fn is_replayable(&self) -> bool {
+        let is_external = |operator: &Operator| match operator {
+            Operator::Procedure { procedure, .. } => procedure.of_graph().is_some(),
+            operator => matches!(operator, Operator::LoadCsv(_)),
+        };
+        self.mode == Mode::Run
+            && self.bound.effect != Effect::Irreversible
+            && self.bound.as_of.is_none()
+            && !operators(&self.bound.plan).any(is_external)
+    }
+
     /// Whether it begins with a procedure whose name has this prefix, and reads the graph nowhere.
     #[doc(hidden)]
     pub fn only_calls(&self, prefix: &str) -> bool {
@@ -159,7 +172,7 @@ impl Statement {
         meter.tick(self.bound.planning_work)?;
         // A fragment would count the nodes whose deletion is pending.
         let may_push_down = graph.pending_deletes().is_none_or(|pending| pending.is_empty());
-        let projection = graph.projection().filter(|_| self.bound.benefit != Benefit::None);
+        let projection = (self.bound.benefit != Benefit::None).then(|| graph.projection()).flatten();
         let (planned, estimates) = stack::with_levels(*levels, || {
             let (is_spread, estimate) =
                 (&|| may_push_down && graph.is_spread(), &|counted: Counted<'_>| graph.estimate(counted));

@@ -9,7 +9,7 @@
 extern crate kotoba_base;
 
 #[cfg(feature = "node")]
-pub mod error;
+pub use kotoba_error as error;
 #[cfg(feature = "node")]
 #[allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]
 pub mod net;

@@ -11,12 +11,13 @@ use kotoba_consensus::{
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
+use kotoba_isolation::reader::PartitionRead;
 use kotoba_node::handle::ReadUntil;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use super::{PAUSE, TransactionManager, commit::proposal::ANSWER, read::requests::PartitionRead};
+use super::{PAUSE, TransactionManager, commit::proposal::ANSWER};
 
 impl TransactionManager {
     /// Returns when everything below a fresh timestamp is written, and nothing more will be. The client reads the
@@ -52,14 +53,14 @@ impl TransactionManager {
             self.allocate_timestamp(self.deadline()).await?;
             let registers = registers();
             let mut reader = self.begin().await?;
-            reader.only_reads();
+            reader.core.only_reads();
             // Every intent blocks one of these two reads.
             for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
                 let ask =
                     |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
-                reader.ask(self.partitions().map(ask).collect()).await?;
+                reader.core.ask(self.partitions().map(ask).collect()).await?;
             }
-            Ok(v1::BeginBackupResponse { number: reader.timestamp.0, registers })
+            Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
         })
     }
 

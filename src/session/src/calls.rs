@@ -137,7 +137,8 @@ impl TransactionManager {
     }
 
     async fn serve_call(self: &Arc<Self>, request: &[u8]) -> Result<Reply, ClusterError> {
-        let memory = || ResponseMemory::up_to(&self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
+        let memory =
+            || ResponseMemory::up_to(&*self.internal_activity(), bound!(READ_MEMORY_BYTES_MAX, 2048));
         match postcard::from_bytes(request).map_err(|_| unreadable())? {
             Call::FanOut(request) => self.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
             Call::Timestamp { is_for_leader, registers_version } => {

@@ -2,6 +2,7 @@
 //! or a retry has no effect.
 
 use kotoba_graph::history::{Hold, Retention};
+use kotoba_isolation::errors::cluster_error;
 use kotoba_query::{Notification, Severity};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::Step;
@@ -10,7 +11,6 @@ use kotoba_txn::Timestamp;
 use crate::{
     Transaction, TransactionManager,
     history::{erasure::Erasure, refusal},
-    supervision::reservation::cluster_error,
 };
 
 /// Holds travel with the registers.

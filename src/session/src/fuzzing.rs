@@ -2,6 +2,7 @@
 
 use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_isolation::values;
 use kotoba_query::Value;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -12,7 +13,6 @@ use super::{
         transport::{Codec, read_answer, write_answer},
         value_codec::WireValues,
     },
-    statement::values,
     supervision::registry::{Listing, Terminations},
 };
 

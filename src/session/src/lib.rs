@@ -1,4 +1,4 @@
-//! Transactions and statements on a node: it drives the protocol of [`kotoba_txn`], and runs Cypher on snapshots. It must not
+//! Transactions and statements on a node: it is the environment of [`kotoba_isolation`], and drives [`kotoba_txn`]. It must not
 //! accept clients' connections, nor write to a partition except through its log.
 //!
 //! Any node coordinates the transactions that its clients begin. It reads from the partitions' leaders, buffers the write set until
@@ -19,6 +19,7 @@ mod closed;
 mod commit;
 mod contention;
 mod effects;
+mod environment;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod history;
@@ -41,7 +42,11 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::{GroupId, GroupMap, Index, Term};
+use kotoba_consensus::raft::{GroupId, Term};
+use kotoba_isolation::{
+    ReadSnapshot, TransactionOptions,
+    memory::{Purpose, Reservation},
+};
 use kotoba_node::{
     probe::{self, Event},
     routing::Router,
@@ -52,7 +57,7 @@ use kotoba_query::{CsvFiles, Map, Pool, TemporaryFiles};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{random, scheduler::Scheduler};
 use kotoba_search::IndexDirectory;
-use kotoba_txn::{AppendCounts, Attempt, Timestamp};
+use kotoba_txn::{Attempt, Timestamp};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::Instant,
@@ -60,17 +65,15 @@ use tokio::{
 
 use self::{
     closed::ClosingService,
-    commit::write_set::WriteSet,
     contention::LockService,
-    projection::{ProjectionService, Slot},
-    read::{batch_gate::BatchGate, numeric_ids::RecentIds, read_set::Reads, shared_snapshot::SharedSnapshot},
+    projection::ProjectionService,
+    read::{batch_gate::BatchGate, shared_snapshot::SharedSnapshot},
     search::SearchService,
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
         activity::{Activity, Client, Protocol},
         budget::Budget,
         registry::Registry,
-        reservation::{Purpose, Reservation},
     },
     timestamp::oracle::Waiter,
 };
@@ -224,46 +227,51 @@ impl TransactionManager {
         }
         let until = Instant::now() + self.router.deadline;
         self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
-        let since = Some(*self.router.handle.shared.append_counts());
-        Ok(Transaction { since, ..self.at(activity, self.allocate_timestamp(until).await?, age) })
+        Ok(self.at(activity, self.fresh_snapshot(until).await?, age))
+    }
+
+    async fn fresh_snapshot(&self, until: Instant) -> Result<ReadSnapshot, ClusterError> {
+        let append_counts = *self.router.handle.shared.append_counts();
+        ReadSnapshot::fresh(self, append_counts, self.allocate_timestamp(until)).await
     }
 
     fn at(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        timestamp: Timestamp,
+        snapshot: ReadSnapshot,
         age: Option<Timestamp>,
     ) -> Transaction {
-        let (age, coordinator) = (age.unwrap_or(timestamp), self.own);
-        let attempt = Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) };
+        let (age, coordinator) = (age.unwrap_or(snapshot.timestamp()), self.own);
+        let options = TransactionOptions {
+            attempt: Attempt { age, coordinator, number: self.next.fetch_add(1, Ordering::Relaxed) },
+            level: self.router.handle.shared.level(),
+            bytes_max: self.budget.transaction_bytes,
+            batch_input_bytes_max: self.budget.query_bytes / 8,
+            sends_ids: activity.client.protocol == Protocol::Bolt,
+        };
         Transaction {
+            core: Box::new(kotoba_isolation::Transaction::new(
+                self.clone(),
+                activity.clone(),
+                snapshot,
+                options,
+            )),
             manager: Arc::clone(self),
             activity: Arc::clone(activity),
-            page_shift: 0,
-            attempt,
             began: Instant::now(),
-            statements: 0,
-            timestamp,
             staleness: Some(Duration::ZERO),
-            since: None,
-            admitted: GroupMap::default(),
-            reads: Reads::new(
-                &activity.pool,
-                bound!(self.budget.transaction_bytes, 3 << 10),
-                self.router.handle.shared.level(),
-            ),
-            recent_ids: RecentIds::default(),
             input: None,
-            write_set: WriteSet::new(activity.pool.clone(), self.budget.transaction_bytes),
-            access: Access::Reading,
-            scope: Scope::Explicit,
-            projection: None,
-            locality: Locality::Distributed,
-            read_time: ReadTime::Current,
+            present: None,
             feed: None,
-            is_pinned: false,
             effects: None,
         }
+    }
+
+    /// A read-only transaction.
+    fn reader(self: &Arc<Self>, activity: &Arc<Activity>, snapshot: ReadSnapshot) -> Transaction {
+        let mut reader = self.at(activity, snapshot, None);
+        reader.core.only_reads();
+        reader
     }
 
     /// Memory for a request that no transaction has taken over yet.
@@ -315,132 +323,43 @@ impl TransactionManager {
     }
 }
 
-/// An open transaction. Dropping it rolls it back.
+/// An open transaction on this node. Dropping it rolls it back.
 #[derive(Debug)]
 pub struct Transaction {
+    core: Box<kotoba_isolation::Transaction>,
     manager: Arc<TransactionManager>,
     activity: Arc<Activity>,
-    /// How often the size of its pages was halved because one did not fit in memory.
-    page_shift: u32,
-    attempt: Attempt,
     began: Instant,
-    /// Statements that its client has run in it, if it is explicit.
-    statements: u32,
-    /// The start timestamp: reads see the versions below it.
-    timestamp: Timestamp,
     /// How stale the snapshot may have been when the transaction began.
     staleness: Option<Duration>,
-    /// This node's append counts before the start timestamp was allocated.
-    since: Option<AppendCounts>,
-    /// Each partition's admission index: a replica that has applied it can serve the reads.
-    admitted: GroupMap<Index>,
-    reads: Reads,
-    recent_ids: RecentIds,
     /// In a statement with `IN TRANSACTIONS`: the snapshot that its input comes from, or the next batch while that is read.
     input: Option<Box<Self>>,
-    write_set: WriteSet,
-    access: Access,
-    scope: Scope,
-    projection: Option<Arc<Slot>>,
-    locality: Locality,
-    read_time: ReadTime,
+    /// In a statement with `AS OF`: the enclosing transaction, which resumes afterwards.
+    present: Option<Box<Self>>,
     /// The feed of a `db.changes` between two pages, and where it ends.
     feed: Option<Box<(history::feed::FeedReader, Timestamp)>>,
-    /// A statement has observed the start timestamp itself, which no validation can vouch for at another one.
-    is_pinned: bool,
     effects: Option<Box<effects::Effects>>,
-}
-
-/// Whether a transaction reads the current snapshot or a historical one.
-#[derive(Debug)]
-enum ReadTime {
-    Current,
-    /// For a statement with `AS OF`, this holds the enclosing transaction, which resumes afterwards.
-    Historical(Option<Box<Transaction>>),
-}
-
-/// Whether a transaction writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    /// The transaction never writes, so its reads are not recorded.
-    ReadOnly,
-    /// None of its statements so far can write.
-    Reading,
-    Writing,
-}
-
-/// Who has begun a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scope {
-    /// A client, or the node for its own work.
-    Explicit,
-    /// One statement, which the server can repeat and which may commit in batches.
-    Autocommit,
-}
-
-/// What a transaction can read from this node alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Locality {
-    /// Nothing is known to be local: the transaction reads from the partitions' leaders.
-    Distributed,
-    /// This node is the only voter, and has admitted a snapshot that read-only transactions share to all partitions.
-    SharedSnapshot,
-    /// The snapshot is closed, so any replica that has come that far serves it.
-    Closed,
 }
 
 impl Transaction {
     /// Moves the transaction out, and leaves an empty one with the same snapshot and activity.
     fn take(&mut self) -> Self {
-        let empty = self.manager.at(&self.activity, self.timestamp, None);
+        let empty = self.manager.at(&self.activity, ReadSnapshot::at(self.core.timestamp()), None);
         std::mem::replace(self, empty)
     }
 
     fn trace_statement(&self, parameters: &Map) {
-        probe::trace(Event::Statement { attempt: self.attempt, start_ts: self.timestamp, parameters });
-    }
-
-    fn page_memory(&self) -> Reservation {
-        Reservation::new(&self.activity, Purpose::Page)
-    }
-
-    /// Marks the transaction as read-only.
-    pub(crate) fn only_reads(&mut self) {
-        self.access = Access::ReadOnly;
-    }
-
-    fn is_read_only(&self) -> bool {
-        self.access == Access::ReadOnly
-    }
-
-    fn expect_writes(&mut self) {
-        if self.access == Access::Reading {
-            self.access = Access::Writing;
-        }
-    }
-
-    fn may_write(&self) -> bool {
-        self.access == Access::Writing || !self.write_set.is_empty()
-    }
-
-    fn is_autocommit(&self) -> bool {
-        self.scope == Scope::Autocommit
-    }
-
-    fn is_shared_snapshot(&self) -> bool {
-        self.locality == Locality::SharedSnapshot
+        probe::trace(Event::Statement {
+            attempt: self.core.attempt(),
+            start_ts: self.core.timestamp(),
+            parameters,
+        });
     }
 
     /// The start timestamp of the first attempt.
     pub fn age(&self) -> Timestamp {
-        self.attempt.age
+        self.core.attempt().age
     }
-}
-
-/// The error for a conflict with another transaction.
-fn conflict() -> ClusterError {
-    let what = "another transaction has changed what this one has read, or wants to change the same";
-    ClusterError::new(ErrorCode::Conflict, what)
 }
 
 fn random_bytes<const N: usize>() -> Result<[u8; N], ClusterError> {

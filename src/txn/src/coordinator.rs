@@ -39,6 +39,8 @@ pub enum LocalReads<R> {
     Versions(Vec<R>),
     /// Conflict keys.
     Keys(ReadKeys),
+    /// Conflict keys that stand for narrower predicates. After a match, the validation of a two-phase commit decides.
+    CoarseKeys(ReadKeys),
 }
 
 /// How a write set is split into log entries.
@@ -141,7 +143,9 @@ enum Phase {
 /// What a request is for.
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
-    OnePhase,
+    OnePhase {
+        is_coarse: bool,
+    },
     Lock(ChunkId),
     /// Aborts a younger transaction that holds a row of the chunk.
     AbortOther(ChunkId, Holder),
@@ -213,12 +217,15 @@ impl<W: Clone, R> Coordinator<W, R> {
         match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
             Some(reads) => {
                 let writes = coordinator.part(primary).chunks[0].writes.clone();
+                let is_coarse = matches!(reads, LocalReads::CoarseKeys(_));
                 let entry = match reads {
                     LocalReads::Versions(reads) => Entry::Transact { from, reads, writes },
-                    LocalReads::Keys(reads) => Entry::OnePhase { from, reads, writes },
+                    LocalReads::Keys(reads) | LocalReads::CoarseKeys(reads) => {
+                        Entry::OnePhase { from, reads, writes }
+                    }
                 };
                 coordinator.phase = Phase::Committing;
-                coordinator.propose(primary, entry, Purpose::OnePhase);
+                coordinator.propose(primary, entry, Purpose::OnePhase { is_coarse });
             }
             None if mutant!(M183) => coordinator.allocate_timestamp(),
             None => coordinator.lock_next(),
@@ -251,7 +258,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// Whether the deciding entry is proposed or has committed. If not, a failure leaves the transaction aborted.
     #[must_use]
     pub fn may_be_committed(&self) -> bool {
-        let is_one_phase = || self.in_flight.values().any(|purpose| matches!(purpose, Purpose::OnePhase));
+        let is_one_phase =
+            || self.in_flight.values().any(|purpose| matches!(purpose, Purpose::OnePhase { .. }));
         matches!(self.phase, Phase::Committing | Phase::Ending(Some(_))) && !(mutant!(M247) && is_one_phase())
     }
 
@@ -297,11 +305,12 @@ impl<W: Clone, R> Coordinator<W, R> {
     pub fn on_outcome(&mut self, number: u64, outcome: Outcome) {
         let Some(purpose) = self.in_flight.remove(&number) else { return };
         match (purpose, outcome) {
-            (Purpose::OnePhase, Outcome::Inconclusive) => {
+            (Purpose::OnePhase { .. }, Outcome::Inconclusive)
+            | (Purpose::OnePhase { is_coarse: true }, Outcome::Refused) => {
                 self.phase = Phase::Locking;
                 self.lock_next();
             }
-            (Purpose::OnePhase, outcome) => {
+            (Purpose::OnePhase { .. }, outcome) => {
                 let decision = if let Outcome::Committed(at) = outcome { Some(at) } else { None };
                 self.outputs.push_back(Output::Answer(decision));
                 self.phase = Phase::Ended;

@@ -4,6 +4,8 @@ mod ast;
 mod generator;
 mod model;
 mod outcome;
+#[cfg(feature = "node")]
+mod transactions;
 
 use std::{collections::BTreeMap, env, fmt};
 

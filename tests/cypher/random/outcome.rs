@@ -8,7 +8,7 @@ use kotoba_db_cluster::query::{
 
 use super::{
     Case,
-    ast::join,
+    ast::{Query, join},
     model::{self, Entity, Model, Rejection, Row},
 };
 use crate::memory::{CONSTRAINT_FAILED, scan_all};
@@ -24,8 +24,13 @@ impl Expected {
     pub(super) fn of(case: &Case) -> Result<Self, Rejection> {
         let mut model = Model::default();
         model.query(&case.setup, &Row::new())?;
-        let before = model_graph(&model);
-        let mut table = model.query(&case.statement, &Row::new())?;
+        Self::after(&mut model, &case.statement)
+    }
+
+    /// Runs a statement in the evaluator.
+    pub(super) fn after(model: &mut Model, statement: &Query) -> Result<Self, Rejection> {
+        let before = model_graph(model);
+        let mut table = model.query(statement, &Row::new())?;
         if model.has_null_end || model.has_dangling_relationship() {
             let code = if model.has_null_end {
                 "Neo.ClientError.Statement.EntityNotFound"
@@ -34,14 +39,14 @@ impl Expected {
             };
             return Ok(Self { result: Err(code), changes_graph: false, graph: before });
         }
-        let columns = case.statement.columns();
+        let columns = statement.columns();
         table.retain(|block| !block.is_empty() && !columns.is_empty());
         let text = |row: &Row| {
-            model_value(&model, &model::Value::List(columns.iter().map(|var| row[var].clone()).collect()))
+            model_value(model, &model::Value::List(columns.iter().map(|var| row[var].clone()).collect()))
         };
         let blocks =
             table.iter().map(|block| block.iter().map(text).collect::<Result<Vec<_>, _>>().map(sorted));
-        let graph = model_graph(&model);
+        let graph = model_graph(model);
         Ok(Self { result: Ok(blocks.collect::<Result<_, _>>()?), changes_graph: graph != before, graph })
     }
 
@@ -63,7 +68,11 @@ impl Expected {
             scene.commit(graph).await?;
             Ok::<_, Error>(rows)
         };
-        let result = run.await;
+        let difference = self.result_difference(run.await);
+        difference.or(self.graph_difference(scene).await)
+    }
+
+    pub(super) fn result_difference(&self, result: Result<Vec<String>, Error>) -> Option<String> {
         let agrees = match (&self.result, &result) {
             (Ok(blocks), Ok(rows)) => {
                 let mut rows = rows.iter().cloned();
@@ -81,6 +90,10 @@ impl Expected {
                 result.map_or_else(|error| format!("{}: {error}", error.code), |rows| rows.join(", "));
             return Some(format!("expected: {expected:.1000}\ngot:      {found:.1000}"));
         }
+        None
+    }
+
+    pub(super) async fn graph_difference(&self, mut scene: impl Scene) -> Option<String> {
         let found = engine_graph(&mut scene.begin().await.unwrap()).await;
         (found != self.graph).then(|| {
             format!("expected graph: {}\ngot graph:      {}", self.graph.join("; "), found.join("; "))
@@ -88,12 +101,19 @@ impl Expected {
     }
 }
 
+pub(super) fn parameters() -> Map {
+    Map::from([("one".into(), Value::Integer(1)), ("nothing".into(), Value::Null)])
+}
+
+pub(super) fn engine_row(row: &[Value]) -> String {
+    list(row.iter().map(engine_value))
+}
+
 async fn execute(graph: &mut impl Graph, text: &str) -> Result<Vec<String>, Error> {
-    let parameters = Map::from([("one".into(), Value::Integer(1)), ("nothing".into(), Value::Null)]);
-    let mut cursor = Statement::parse(text)?.run(graph, parameters, Context::default()).await?;
+    let mut cursor = Statement::parse(text)?.run(graph, parameters(), Context::default()).await?;
     let mut rows = Vec::new();
     while !cursor.is_complete() {
-        rows.extend(cursor.next(7).await?.iter().map(|row| list(row.iter().map(engine_value))));
+        rows.extend(cursor.next(7).await?.iter().map(|row| engine_row(row)));
     }
     cursor.finish().await?;
     Ok(rows)

@@ -23,7 +23,7 @@ pub(super) type Share = (Workload, u32);
 
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
-    use MachineName::{Embedded, Graph, Hosts, Log, Registers, Transactions, Upgrades};
+    use MachineName::{Cypher, Embedded, Graph, Hosts, Log, Registers, Transactions, Upgrades};
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
         Layer::Raft | Layer::MultiRaft => {
@@ -48,9 +48,14 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
         Layer::Transactions => {
             &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
-        Layer::Node => {
-            &[(MadsimTransactions, 42), (MadsimOperations, 25), (MadsimOneNode, 23), (MadsimUpgrade, 10)]
-        }
+        Layer::Node => &[
+            (MadsimTransactions, 33),
+            (MadsimOperations, 20),
+            (MadsimOneNode, 18),
+            (MadsimUpgrade, 8),
+            (World(Cypher), 14),
+            (World(Transactions), 7),
+        ],
     }
 }
 

@@ -125,6 +125,7 @@ impl Graph {
             }
             ReadOp::Record(_)
             | ReadOp::Conflicts(_)
+            | ReadOp::Candidates(_)
             | ReadOp::Changes(_)
             | ReadOp::History(_)
             | ReadOp::NumericIds(_) => {

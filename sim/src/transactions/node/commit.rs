@@ -4,6 +4,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
+    sync::Arc,
 };
 
 use kotoba_db_cluster::{
@@ -11,16 +12,18 @@ use kotoba_db_cluster::{
         guard::CommitHeader,
         transaction::{Entry, Seen, Write, staging},
     },
+    placement::PartitionId,
     raft::GroupId,
     txn::{
-        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, SingleNodeCommit,
-        Timestamp, WriteScope,
+        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, PropertySet,
+        SingleNodeCommit, Timestamp, WriteScope,
     },
 };
+use kotoba_isolation::read_set::Reads;
 
 use super::{
     propose,
-    reader::{Reads, Snapshot},
+    reader::Snapshot,
     session::{Session, Ticket},
     timestamps,
 };
@@ -45,7 +48,8 @@ pub(crate) struct Commit {
     /// The append counters from before the start timestamp.
     pub(crate) append_counts: AppendCounts,
     pub(crate) primary: GroupId,
-    pub(crate) reads: Reads,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) properties: PropertySet,
     pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
     pub(crate) terms: CommitHeader,
 }
@@ -54,7 +58,7 @@ impl Commit {
     /// Returns the decision, or `None` if it is unknown. Cleanup continues in the background.
     pub(crate) async fn run(self, sim: &Sim) -> Option<Decision> {
         faults::stall(sim).await;
-        let reads = self.reads.within(partition_of(self.primary));
+        let reads = self.reads.within(PartitionId(partition_of(self.primary) as u32), &self.properties);
         if reads.is_none()
             && self.writes.len() == 1
             && sim.with(|world| world.profile.topology != Topology::Distributed)
@@ -125,8 +129,11 @@ impl Commit {
                     let window = window
                         .filter(|window| window.through == at)
                         .expect("validation uses the commit timestamp");
-                    let snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
-                    coordinator.on_validated(self.reads.validate(self.start, snapshot).await);
+                    let mut snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
+                    coordinator.on_validated(
+                        self.reads.validate(self.start, &self.properties, &mut snapshot, || ()).await
+                            == Ok(true),
+                    );
                     faults::aim(sim, partition_of(self.primary));
                 }
                 Some(Output::Answer(decision)) => {
@@ -145,7 +152,7 @@ impl Commit {
 
     /// Tries the single-node commit, whose entry is never retried. `None`: nothing was appended.
     async fn on_single_node(&self, sim: &Sim) -> Option<Fate> {
-        sim.with(|world| faults::aim_at_single_node_commit(world, self.reads.partitions()));
+        sim.with(|world| faults::aim_at_single_node_commit(world, self.reads.partitions().map(partition_of)));
         faults::delay(sim).await;
         let (primary, writes) = (partition_of(self.primary), self.writes[&self.primary].clone());
         let rule = SingleNodeCommit {
@@ -156,7 +163,9 @@ impl Commit {
         let (ticket, entry) =
             (self.session.ticket(), Entry::Transact { from: self.start, reads: Vec::new(), writes });
         let slot = sim.with(|world| {
-            let is_used = |remote| remote == primary || self.reads.partitions().any(|read| read == remote);
+            let is_used = |remote| {
+                remote == primary || self.reads.partitions().map(partition_of).any(|read| read == remote)
+            };
             let read_tracker = &world.partitions[primary].leader.read_tracker;
             if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote))
                 || !read_tracker.takes_writes()
@@ -164,10 +173,12 @@ impl Commit {
                 return None;
             }
             let timestamp = rule.timestamp(world.append_counts, world.oracle.highest, read_tracker)?;
-            for partition in self.reads.partitions().filter(|_| !mutant!(M210)).chain([primary]) {
+            for partition in
+                self.reads.partitions().map(partition_of).filter(|_| !mutant!(M210)).chain([primary])
+            {
                 world.partitions[partition].leader.read_tracker.admit(timestamp);
             }
-            for partition in self.reads.partitions() {
+            for partition in self.reads.partitions().map(partition_of) {
                 let index = world.partitions[partition].leader.last;
                 world.history.admissions.push(Admission { partition, timestamp, index });
             }

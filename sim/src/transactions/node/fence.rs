@@ -1,9 +1,10 @@
 //! A reader that fences a quiet graph, and from then on asks only the meta group's voters.
 
 use kotoba_db_cluster::{
-    raft::{Configuration, Index, ReplicaId},
+    raft::{Configuration, GroupMap, Index, ReplicaId},
     txn::{Fence, LogEnd, Timestamp},
 };
+use kotoba_isolation::projection::RoundAdmission;
 
 use super::{admission, replication::replica_at, timestamps};
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
         cluster::{group_of, intact},
         executor::Sim,
         faults,
+        history::Kind,
         world::World,
     },
 };
@@ -20,7 +22,7 @@ use crate::{
 /// A fence that all leaders have accepted, and the admission index of its snapshot in each partition.
 struct FencedSnapshot {
     fence: Fence,
-    admitted: Vec<usize>,
+    admitted: GroupMap<Index>,
 }
 
 /// Reads until the faults end. A read under a fence must miss no write that was committed when it began.
@@ -32,7 +34,7 @@ pub(crate) async fn read_repeatedly(sim: Sim) {
             snapshot = round(&sim, &mut since).await;
             continue;
         };
-        let verdict = sim.with(|world| misses_no_write(world, admitted));
+        let verdict = sim.with(|world| misses_no_write(world, since, admitted));
         match quorum_read(&sim, fence).await {
             true => sim.with(|world| world.require(verdict)),
             false => snapshot = None,
@@ -46,7 +48,8 @@ async fn round(sim: &Sim, since: &mut Timestamp) -> Option<FencedSnapshot> {
     let (last, committed) = sim.with(|world| world.oracle.last_and_committed());
     let fence = Fence::at(Index(last as u64), Index(committed as u64), &voters)?;
     let window = timestamps::allocate(sim).await;
-    let (previous, mut admitted) = (std::mem::replace(since, window.through), Vec::new());
+    let previous = std::mem::replace(since, window.through);
+    let mut round = RoundAdmission { admitted: GroupMap::default(), changed: Vec::new(), is_fenced: true };
     for partition in 0..sim.with(|world| world.partitions.len()) {
         faults::delay(sim).await;
         let is_accepted =
@@ -55,9 +58,11 @@ async fn round(sim: &Sim, since: &mut Timestamp) -> Option<FencedSnapshot> {
         let is_unchanged = sim.with(|world| {
             intact(replica_at(world, partition, index).store.is_unchanged(group_of(partition), previous))
         });
-        (is_accepted && is_unchanged).then(|| admitted.push(index))?;
+        round.is_fenced &= is_accepted;
+        round.admitted.insert(group_of(partition), Index(index as u64));
+        round.changed.extend((!is_unchanged).then(|| group_of(partition)));
     }
-    Some(FencedSnapshot { fence, admitted })
+    round.is_fenced_snapshot().then_some(FencedSnapshot { fence, admitted: round.admitted })
 }
 
 /// Asks some of three voters: the leader, a follower that has the committed entries, and one that may lack them.
@@ -72,9 +77,18 @@ async fn quorum_read(sim: &Sim, fence: &Fence) -> bool {
     fence.stands(&answers)
 }
 
-fn misses_no_write(world: &World, admitted: &[usize]) -> Verdict {
-    for (partition, (state, admitted)) in world.partitions.iter().zip(admitted).enumerate() {
-        let written = state.last_write();
+fn misses_no_write(world: &World, snapshot: Timestamp, admitted: &GroupMap<Index>) -> Verdict {
+    let transactions =
+        world.history.operations.iter().filter(|operation| operation.kind == Kind::Transaction);
+    let last = transactions.filter_map(|operation| operation.position).map(|position| position.0).max();
+    ensure!(
+        last < Some(snapshot),
+        RealTime,
+        "a fence stands at timestamp {snapshot}, after a commit at {last:?}"
+    );
+    for (partition, (state, (_, Index(admitted)))) in world.partitions.iter().zip(admitted.iter()).enumerate()
+    {
+        let written = state.last_write() as u64;
         ensure!(
             written <= *admitted,
             RealTime,

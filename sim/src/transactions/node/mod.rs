@@ -1,5 +1,4 @@
-//! The asynchronous drivers of the production state machines. They follow `src/session`, which only the whole-program
-//! simulator runs.
+//! Carries out what the production state machines ask for, on the simulated cluster. A real node does that in `src/session`.
 
 mod admission;
 pub(super) mod commit;
@@ -11,6 +10,7 @@ pub(super) mod reader;
 mod replication;
 pub(super) mod session;
 pub(super) mod single_read;
+pub(super) mod supervisor;
 pub(super) mod timestamps;
 pub(super) mod upgrade;
 

@@ -91,7 +91,7 @@ async fn feed(sim: &Sim, snapshot: &mut Snapshot) -> Option<GraphCopy> {
             let Request { partition, question, after, limit } = next.clone();
             let limit = limit.min(snapshot.page_limit());
             let read = ReadRequest { after, limit, ..request((*question).clone(), timestamp) };
-            let response = snapshot.page(partition_of(partition), &read).await?;
+            let response = snapshot.page(partition_of(partition), &read).await;
             let goes_on = sim.with(|world| {
                 let is_own = world.feed.target() == timestamp;
                 if is_own && world.feed.on_response(next, response).is_err() {
@@ -111,7 +111,7 @@ async fn read_all(snapshot: &mut Snapshot, partitions: usize) -> GraphCopy {
         for partition in 0..partitions {
             let mut read = request(question.clone(), snapshot.timestamp());
             loop {
-                let page = snapshot.page(partition, &read).await.expect("only validation gives up");
+                let page = snapshot.page(partition, &read).await;
                 for found in &page.found {
                     match &found.edge {
                         None => copy.put_node(found),

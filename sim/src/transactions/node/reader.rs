@@ -1,28 +1,26 @@
-//! Snapshot reads, and the read set that a commit validates.
+//! Serves the production reader's requests from the simulated replicas.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kotoba_db_cluster::{
-    graph::{
-        Cid,
-        mvcc::{Quota, ReadOp, ReadRequest, ReadResponse, Until},
-        read_set::ReadSet,
-        transaction::{RowKey, Seen},
-    },
-    raft::Index,
+    graph::mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
+    placement::PartitionId,
+    raft::{GroupMap, Index},
     storage::graph_store::StoreError,
-    txn::{
-        Attempt, LeaderWindow, LocalReads, LockAction, LockResolver, PropertySet, Reader, Timestamp,
-        WriteScope,
-    },
+    txn::{Attempt, Decision, Holder, LeaderWindow, Record, Timestamp},
+};
+use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_isolation::{
+    read_set::validation::ValidationReader,
+    reader::{AdmittedRead, Answer, Blocks, PartitionRead, ReadOptions, Replicas, Transport, View, read},
 };
 
-use super::{admission, locks, replication::replica_at, session::Session};
+use super::{admission, locks, replication::replica_at, session::Session, supervisor::Unlimited};
 use crate::{
     choice::Topic,
     situations::Situation,
     transactions::{
-        cluster::{group_of, intact, partition_of},
+        cluster::{group_of, intact},
         executor::Sim,
         faults,
         history::Read,
@@ -43,6 +41,11 @@ pub(crate) fn request(question: ReadOp, timestamp: Timestamp) -> ReadRequest {
     }
 }
 
+pub(crate) fn partition_read(partition: usize, request: &ReadRequest) -> PartitionRead {
+    let ReadRequest { question, after, until, limit, .. } = request.clone();
+    PartitionRead { after, until, limit, ..PartitionRead::new(PartitionId(partition as u32), question) }
+}
+
 /// Reads all partitions at one timestamp.
 pub(crate) struct Snapshot {
     sim: Sim,
@@ -50,7 +53,7 @@ pub(crate) struct Snapshot {
     window: LeaderWindow,
     /// The transaction that validates its read set here.
     validator: Option<Attempt>,
-    admitted: BTreeMap<usize, usize>,
+    pub(crate) admitted: GroupMap<Index>,
 }
 
 impl Snapshot {
@@ -60,7 +63,7 @@ impl Snapshot {
         window: LeaderWindow,
         validator: Option<Attempt>,
     ) -> Self {
-        Self { sim: sim.clone(), session: session.clone(), window, validator, admitted: BTreeMap::new() }
+        Self { sim: sim.clone(), session: session.clone(), window, validator, admitted: GroupMap::default() }
     }
 
     pub(crate) fn timestamp(&self) -> Timestamp {
@@ -70,7 +73,7 @@ impl Snapshot {
     /// Admits the reader to a partition, and asks whether it may have changed since an earlier snapshot.
     pub(crate) async fn has_changed(&mut self, partition: usize, since: Timestamp) -> bool {
         let index = admission::admit(&self.sim, partition, self.window).await;
-        self.admitted.insert(partition, index);
+        self.admitted.insert(group_of(partition), Index(index as u64));
         let is_unchanged = self.sim.with(|world| {
             intact(replica_at(world, partition, index).store.is_unchanged(group_of(partition), since))
         });
@@ -87,198 +90,158 @@ impl Snapshot {
         let mut read = Read::new(partition, question.clone());
         let mut request = ReadRequest { limit: self.page_limit(), ..request(question, self.timestamp()) };
         while !read.is_complete {
-            let page = self.page(partition, &request).await.expect("only validation gives up");
+            let page = self.page(partition, &request).await;
             request.after.clone_from(&page.resume);
             read.push(page);
         }
         read
     }
 
-    /// Reads one page, resolving the locks in its way. `None`: a validator met an older transaction, or the horizon. Any other
-    /// reader that meets the horizon tells its session, and never returns.
-    pub(crate) async fn page(&mut self, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
-        let (sim, session, timestamp) = (&self.sim, &self.session, self.timestamp());
+    /// Reads one page. A reader that meets the horizon tells its session, and never returns.
+    pub(crate) async fn page(&mut self, partition: usize, request: &ReadRequest) -> ReadResponse {
+        let Ok(mut pages) = self.read_all(&[partition_read(partition, request)], Blocks::Wanted).await else {
+            self.session.has_expired_read.set(true);
+            return std::future::pending().await;
+        };
+        pages.remove(0)
+    }
+
+    /// An error: a validator met an older transaction, or any reader the horizon.
+    pub(crate) async fn read_all(
+        &mut self,
+        requests: &[PartitionRead],
+        blocks: Blocks,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let transport =
+            Network { sim: &self.sim, session: &self.session, window: self.window, began: self.sim.now() };
+        let view = View {
+            supervisor: &Unlimited::default(),
+            timestamp: self.window.through,
+            committing: self.validator,
+            admitted: &mut self.admitted,
+        };
+        read(&transport, requests, view, blocks).await
+    }
+}
+
+impl ValidationReader for Snapshot {
+    async fn read(&mut self, requests: &[PartitionRead]) -> Result<Vec<ReadResponse>, ClusterError> {
+        self.read_all(requests, Blocks::Unread).await
+    }
+}
+
+/// The way to the partitions. Its durations count a step as a second.
+struct Network<'a> {
+    sim: &'a Sim,
+    session: &'a Session,
+    window: LeaderWindow,
+    began: u64,
+}
+
+impl Network<'_> {
+    async fn serve_one(
+        &self,
+        AdmittedRead { ask, admitted, ignored }: AdmittedRead,
+        options: ReadOptions,
+    ) -> Answer {
+        let (sim, partition, timestamp) = (self.sim, ask.partition.0 as usize, options.timestamp);
         faults::delay(sim).await;
-        let mut index = match self.admitted.get(&partition) {
-            Some(index) => *index,
-            None => admission::admit(sim, partition, self.window).await,
+        let admitted = match (admitted, options.window) {
+            (Index::ZERO, Some(window)) => Index(admission::admit(sim, partition, window).await as u64),
+            (Index::ZERO, None) => Index(admission::admit_confirmed(sim, partition, timestamp).await as u64),
+            _ => admitted,
         };
-        let mut request =
-            ReadRequest { timestamp, ignored: Vec::from_iter(self.validator), ..request.clone() };
-        let mut resolutions = BTreeMap::new();
-        loop {
-            request.admitted = Index(index as u64);
-            let Some(mut page) = sim.with(|world| self.serve(world, partition, &request)) else {
-                if self.validator.is_none() {
-                    session.has_expired_read.set(true);
-                    std::future::pending::<()>().await;
-                }
-                return None;
-            };
-            // The changes seem to have been scanned before the intent was resolved.
-            if mutant!(M337) && !resolutions.is_empty() && matches!(request.question, ReadOp::Conflicts(_)) {
-                page.found.clear();
-            }
-            if page.met.is_empty() {
-                self.admitted.insert(partition, index);
-                return Some(page);
-            }
+        let PartitionRead { question, after, until, limit, .. } = ask;
+        let request =
+            ReadRequest { timestamp, admitted, question: (*question).clone(), after, until, limit, ignored };
+        let page = sim.with(|world| read_replica(world, partition, &request, options.wants_blocks));
+        let mut page =
+            page.ok_or_else(|| ClusterError::new(ErrorCode::Expired, "the snapshot is below the horizon"))?;
+        // The changes seem to have been scanned before the intent was resolved.
+        if mutant!(M337)
+            && options.replicas == Replicas::Leader
+            && matches!(request.question, ReadOp::Conflicts(_))
+        {
+            page.found.clear();
+        }
+        if !page.met.is_empty() {
             sim.with(|world| world.situations.count(Situation::LockedRowRead));
-            for holder in page.met {
-                let record = locks::record(sim, holder).await;
-                let (resolver, since) =
-                    resolutions.entry(holder.attempt).or_insert((LockResolver::default(), sim.now()));
-                if resolver.is_renewed(record.as_ref()) {
-                    *since = sim.now();
-                }
-                let query = Reader::Query {
-                    is_impatient: sim.with(|world| world.has_expired(holder.attempt, *since)),
-                };
-                match resolver.judge(
-                    holder,
-                    record.as_ref(),
-                    self.validator.map_or(query, Reader::Committing),
-                ) {
-                    LockAction::Committed(at) if at < timestamp => {
-                        locks::resolve(sim, session, partition, holder.attempt, Some(at)).await;
-                    }
-                    LockAction::Ignore | LockAction::Committed(_) => request.ignored.push(holder.attempt),
-                    LockAction::LookAgain => {
-                        index = index.max(admission::admit_confirmed(sim, partition, timestamp).await);
-                    }
-                    LockAction::Wait => sim.sleep(30).await,
-                    LockAction::Remove => locks::abort(sim, session, partition, holder).await,
-                    LockAction::GiveUp => return None,
-                }
-            }
         }
-    }
-
-    fn serve(&self, world: &mut World, partition: usize, request: &ReadRequest) -> Option<ReadResponse> {
-        let full = Quota::UNLIMITED.page_bytes;
-        let page_bytes = world.choices.one_of(Topic::ReadMode, 3, &[full, full, 500, 100]);
-        let is_verified = !world.choices.chance(Topic::ReadMode, 4, 600);
-        let horizon = world.retention.horizon();
-        let replica = replica_at(world, partition, request.admitted.0 as usize);
-        let page = replica
-            .read(request, Quota { page_bytes, wants_blocks: self.validator.is_none(), ..Quota::UNLIMITED });
-        let page = match page {
-            Err(StoreError::Expired { wanted, .. }) if wanted < horizon.0 => return None,
-            page => intact(page),
-        };
-        if is_verified {
-            let verdict = replica.verify(request, &page);
-            world.require(verdict);
-            world.partitions[partition].last_read = Some(request.clone());
-        }
-        world.trace.event(world.nanos(), partition as u32, &(page.digest(), &page.met));
-        Some(page)
+        Ok((admitted, page))
     }
 }
 
-/// What a transaction has read.
-pub(crate) struct Reads {
-    keys: ReadSet,
-    pub(crate) properties: PropertySet,
-    /// Present below the feature level of change rows.
-    repeated: Option<RepeatedReads>,
-}
-
-impl Reads {
-    pub(crate) fn new(world: &World) -> Self {
-        let repeated = (!world.has_change_rows).then(RepeatedReads::default);
-        Self { keys: ReadSet::default(), properties: PropertySet::All, repeated }
+impl Transport for Network<'_> {
+    fn elapsed(&self) -> Duration {
+        Duration::from_secs(self.sim.now() - self.began)
     }
 
-    pub(crate) fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
-        self.keys.add([group_of(partition)], &request.question);
-        self.keys.add_results(group_of(partition), page);
-        if let Some(repeated) = &mut self.repeated {
-            repeated.insert(partition, request, page);
+    /// A request waits for a leader, and has no transient failure.
+    fn timeout(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn window(&self) -> Option<LeaderWindow> {
+        Some(self.window)
+    }
+
+    fn has_expired(&self, holder: Attempt, waited: Duration) -> bool {
+        self.sim.with(|world| world.has_expired(holder, world.time - waited.as_secs()))
+    }
+
+    async fn serve(&self, reads: Vec<AdmittedRead>, options: ReadOptions, _failures: u32) -> Vec<Answer> {
+        let mut answers = Vec::new();
+        for read in reads {
+            answers.push(self.serve_one(read, options).await);
         }
+        answers
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
-        self.keys.partitions().map(partition_of)
+    async fn record(&self, holder: Holder) -> Result<Option<Record>, ClusterError> {
+        Ok(locks::record(self.sim, holder).await)
     }
 
-    /// The reads for a one-phase commit.
-    pub(super) fn within(&self, partition: usize) -> Option<LocalReads<Seen>> {
-        match &self.repeated {
-            Some(repeated) => repeated.within(partition).map(LocalReads::Versions),
-            None => self.keys.within(group_of(partition), &self.properties).map(LocalReads::Keys),
-        }
+    async fn finish(
+        &self,
+        partition: PartitionId,
+        holder: Attempt,
+        decision: Decision,
+    ) -> Result<(), ClusterError> {
+        locks::resolve(self.sim, self.session, partition.0 as usize, holder, decision).await;
+        Ok(())
     }
 
-    pub(super) fn reach(&self) -> WriteScope {
-        self.keys.reach()
+    async fn abort(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
+        locks::abort(self.sim, self.session, partition.0 as usize, holder).await;
+        Ok(())
     }
 
-    /// Whether the reads at `start` hold in a later snapshot.
-    pub(super) async fn validate(&self, start: Timestamp, mut snapshot: Snapshot) -> bool {
-        if let Some(repeated) = &self.repeated {
-            return repeated.validate(snapshot).await;
-        }
-        let mut validation = self.keys.validation(start, &self.properties);
-        loop {
-            let checks = validation.next_round();
-            if checks.is_empty() {
-                return true;
-            }
-            for check in checks {
-                let request =
-                    ReadRequest { after: check.after.clone(), ..request((*check.question).clone(), start) };
-                let response = snapshot.page(partition_of(check.partition), &request).await;
-                if !response.is_some_and(|response| validation.on_response(check, response)) {
-                    return false;
-                }
-            }
-        }
+    async fn pause(&self) {
+        self.sim.sleep(30).await;
     }
 }
 
-/// The pages that a commit reads again.
-#[derive(Default)]
-struct RepeatedReads {
-    /// Each page's partition, range and digest.
-    pages: Vec<(usize, ReadRequest, [u8; 16])>,
-    /// The nodes that were read by identity.
-    nodes: Vec<Seen>,
-}
-
-impl RepeatedReads {
-    fn insert(&mut self, partition: usize, request: &ReadRequest, page: &ReadResponse) {
-        if let ReadOp::Nodes(nodes) = &request.question {
-            self.nodes.extend(nodes.iter().map(|node| Seen {
-                place: RowKey::node(Cid::from_digest(*node)),
-                version: page.found.iter().find(|found| found.identity == *node).map(|found| found.version),
-            }));
-        }
-        let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
-        self.pages.push((partition, ReadRequest { until, ..request.clone() }, page.digest()));
+fn read_replica(
+    world: &mut World,
+    partition: usize,
+    request: &ReadRequest,
+    wants_blocks: bool,
+) -> Option<ReadResponse> {
+    let full = Quota::UNLIMITED.page_bytes;
+    let page_bytes = world.choices.one_of(Topic::ReadMode, 3, &[full, full, 500, 100]);
+    let is_verified = !world.choices.chance(Topic::ReadMode, 4, 600);
+    let horizon = world.retention.horizon();
+    let replica = replica_at(world, partition, request.admitted.0 as usize);
+    let page = replica.read(request, Quota { page_bytes, wants_blocks, ..Quota::UNLIMITED });
+    let page = match page {
+        Err(StoreError::Expired { wanted, .. }) if wanted < horizon.0 => return None,
+        page => intact(page),
+    };
+    if is_verified {
+        let verdict = replica.verify(request, &page);
+        world.require(verdict);
+        world.partitions[partition].last_read = Some(request.clone());
     }
-
-    fn partitions(&self) -> impl Iterator<Item = usize> {
-        self.pages.iter().map(|(partition, ..)| *partition)
-    }
-
-    /// The reads for a one-phase commit, if all are of nodes by identity in this partition.
-    fn within(&self, partition: usize) -> Option<Vec<Seen>> {
-        let by_identity = self.questions().all(|question| matches!(question, ReadOp::Nodes(_)));
-        (by_identity && self.partitions().all(|read| read == partition)).then(|| self.nodes.clone())
-    }
-
-    /// Whether every page is unchanged in a later snapshot.
-    async fn validate(&self, mut snapshot: Snapshot) -> bool {
-        for (partition, request, digest) in &self.pages {
-            if snapshot.page(*partition, request).await.is_none_or(|page| page.digest() != *digest) {
-                return false;
-            }
-        }
-        true
-    }
-
-    fn questions(&self) -> impl Iterator<Item = &ReadOp> {
-        self.pages.iter().map(|(_, request, _)| &request.question)
-    }
+    world.trace.event(world.nanos(), partition as u32, &(page.digest(), &page.met));
+    Some(page)
 }

@@ -14,7 +14,7 @@ use crate::{
 /// The last level at which commits repeat their reads.
 const BEFORE_CHANGE_ROWS: u32 = 8;
 
-pub(super) fn first_level(world: &World) -> FeatureLevel {
+pub(crate) fn first_level(world: &World) -> FeatureLevel {
     if world.has_change_rows { FeatureLevel::CURRENT } else { FeatureLevel::common(BEFORE_CHANGE_ROWS) }
 }
 

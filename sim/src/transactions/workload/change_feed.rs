@@ -110,7 +110,7 @@ impl Mirror {
                 let first = request(next.question.clone(), snapshot.timestamp());
                 let read = ReadRequest { after: next.after.clone(), limit: next.limit, ..first };
                 let page = snapshot.page(partition_of(next.partition), &read).await;
-                intact(feed.on_response(next, page.expect("only validation gives up")));
+                intact(feed.on_response(next, page));
             }
         }
         false

@@ -95,6 +95,10 @@ async fn publish(client: &Client) {
             world.catalogue.constraints.iter().map(|rule| (rule.label.to_owned(), rule.property.to_owned()));
         ConstraintSet { version: world.catalogue.version, watched: watched.collect() }
     });
+    define(client, &guard).await;
+}
+
+pub(super) async fn define(client: &Client, guard: &ConstraintSet) {
     for partition in client.partitions() {
         let proposal = Proposal {
             partition,

@@ -13,6 +13,8 @@ use kotoba_db_cluster::{
     raft::GroupId,
     txn::{AppendCounts, Attempt, PropertySet, Timestamp},
 };
+use kotoba_isolation::read_set::Reads;
+use kotoba_query::Pool;
 
 use super::client::Client;
 use crate::transactions::{
@@ -21,8 +23,8 @@ use crate::transactions::{
     history::{Kind, Mutation, OperationId, Read},
     node::{
         commit::Commit,
-        reader::{self, Reads, Snapshot},
-        timestamps,
+        reader::{self, Snapshot},
+        timestamps, upgrade,
     },
 };
 
@@ -51,6 +53,7 @@ pub(super) struct Transaction<'c> {
     pub(super) snapshot: Snapshot,
     append_counts: AppendCounts,
     reads: Reads,
+    properties: PropertySet,
     /// The entities that reads have returned, or proved absent.
     pub(super) known: BTreeMap<Cid, Option<State>>,
     /// The new contents. `None` deletes.
@@ -70,7 +73,12 @@ impl<'c> Transaction<'c> {
             catalogue,
             snapshot,
             append_counts,
-            reads: sim.with(|world| Reads::new(world)),
+            reads: Reads::new(
+                &Pool::new(usize::MAX),
+                usize::MAX,
+                sim.with(|world| upgrade::first_level(world)),
+            ),
+            properties: PropertySet::All,
             known: BTreeMap::new(),
             writes: BTreeMap::new(),
         }
@@ -78,8 +86,7 @@ impl<'c> Transaction<'c> {
 
     /// Declares that the client looks at no other properties of what it reads. Its updates keep the others, like `SET`.
     pub(super) fn only_looks_at(&mut self, names: Vec<Name>) {
-        self.reads.properties =
-            PropertySet::Named(names.iter().map(|name| conflict::property(name)).insert_all());
+        self.properties = PropertySet::Named(names.iter().map(|name| conflict::property(name)).insert_all());
         self.client.record(self.id, |operation| operation.properties = Some(names));
     }
 
@@ -91,8 +98,8 @@ impl<'c> Transaction<'c> {
             ..reader::request(question.clone(), self.snapshot.timestamp())
         };
         for _ in 0..pages {
-            let page = self.snapshot.page(partition, &request).await.expect("only validation gives up");
-            self.reads.insert(partition, &request, &page);
+            let page = self.snapshot.page(partition, &request).await;
+            self.reads.add(vec![(reader::partition_read(partition, &request), &page)]);
             request.after.clone_from(&page.resume);
             read.push(page);
             if read.is_complete {
@@ -174,13 +181,24 @@ impl<'c> Transaction<'c> {
 
     async fn submit(self, writes: BTreeMap<GroupId, Vec<Write>>, terms: CommitHeader) -> End {
         let Some(&primary) = writes.keys().nth(self.client.below(writes.len())) else { return self.close() };
-        let Self { client, id, catalogue, snapshot, append_counts, reads, .. } = self;
+        let Self { client, id, catalogue, snapshot, append_counts, reads, properties, .. } = self;
         client.record(id, |operation| operation.checked = catalogue.constraints);
         let (start, session) = (snapshot.timestamp(), client.session.clone());
         // A retried transaction keeps the age of its first attempt.
         let age = Timestamp(start.0.saturating_sub(client.one_of(&[0, 0, 0, 5])));
         let attempt = Attempt { age, coordinator: client.id.into(), number: id as u64 };
-        let commit = Commit { id, session, attempt, start, append_counts, primary, reads, writes, terms };
+        let commit = Commit {
+            id,
+            session,
+            attempt,
+            start,
+            append_counts,
+            primary,
+            reads: reads.into(),
+            properties,
+            writes,
+            terms,
+        };
         let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
         client.reply(id, decision);
         decision.map_or(End::Conflict, |_| End::Committed)

@@ -803,4 +803,40 @@ mutants! {
         "a rebuild that waits, and a restart or a broken connection";
     M393 Node Safety "a tombstone is purged without the edges of its node",
         "a single write that deletes a node with an edge, a short retention, and the same node again";
+    M394 Node Safety "a transaction's fork of the projection keeps a relationship that it has deleted",
+        "a deletion, and a later statement that reads the projection";
+    M395 Node Safety "a fork lacks the writes of the latest statements",
+        "two statements that write, each followed by one that reads the projection";
+    M396 Node Safety "a new relationship from the projection names the first generation of its nodes",
+        "a node that was deleted and created again, and a link to it";
+    M397 Node Safety "an ordered scan depends on the entries that it has not read",
+        "a limit that ends the scan early, and a write before its last entry";
+    M398 Node Safety "an ordered scan that has ended depends only on the entries that it found",
+        "fewer rows than the limit, and an insert behind them";
+    M399 Node Safety "a vector search with too few results depends only on nearer vectors",
+        "fewer vectors than were wanted, and a far new one";
+    M400 Node Safety "a full-text score depends only on the matches",
+        "one match with its score, and a write to another text";
+    M401 Node Safety "a seek of relationships does not record their nodes",
+        "a single write that deletes an end node";
+    M402 Node Safety "a hop between two known nodes is recorded in the target's partition",
+        "nodes in two partitions, and a concurrent link between them";
+    M403 Node Safety "residual predicates are not checked against old versions",
+        "an entity that leaves a range";
+    M404 Node Safety "residual predicates are not checked against intents",
+        "an insert into a range that is still locked during validation";
+    M405 Node Safety "a one-phase commit omits the keys of residual predicates",
+        "one partition, and a concurrent insert into a range";
+    M406 Node Safety "a skipped write does not count as reading all properties",
+        "an unchanged write, another write, and a concurrent change of the first";
+    M407 Node Safety "a write is skipped if its values are equal, and not identical",
+        "1.0 in place of 1";
+    M408 Node Safety "a replay does not compare the rows that the client was sent",
+        "a conflict that changes a result";
+    M409 Node Safety "a replay does not notice further rows",
+        "a conflict that appends a row to a result";
+    M410 Node Safety "the projection's hint for a unique key is not confirmed",
+        "a key that has moved to another node since the projection's timestamp";
+    M411 Node Safety "a read by unique key stays narrow after its constraint was dropped",
+        "a drop, and a duplicate before the commit";
 }

@@ -32,8 +32,10 @@ pub(crate) fn read_with(
     if is_unadmitted && cut::closed_timestamp(view, group, None)? < look.timestamp {
         return Err(StoreError::NoState(group.0));
     }
-    if let ReadOp::Conflicts(query) = look.question {
-        return validation::validate(view, group, look, query, hints);
+    match look.question {
+        ReadOp::Conflicts(query) => return validation::validate(view, group, look, query, hints),
+        ReadOp::Candidates(query) => return validation::candidates(view, group, look, query, hints),
+        _ => {}
     }
     // The check uses the view that is read, so no collection can come between. A read of changes checks where they begin.
     let reads_snapshot =
@@ -156,7 +158,7 @@ impl Executor<'_> {
             ReadOp::Changes(query) => self.changes(*query)?,
             ReadOp::History(query) => self.history(query)?,
             ReadOp::NumericIds(query) => self.numeric_ids(query)?,
-            ReadOp::Conflicts(_) => unreachable!("validation reads no snapshot"),
+            ReadOp::Conflicts(_) | ReadOp::Candidates(_) => unreachable!("validation reads no snapshot"),
         }
         Ok(())
     }

@@ -34,6 +34,7 @@ impl Executor<'_> {
             }
             ReadOp::Record(_)
             | ReadOp::Conflicts(_)
+            | ReadOp::Candidates(_)
             | ReadOp::Changes(_)
             | ReadOp::History(_)
             | ReadOp::NumericIds(IdQuery::AnyIn(_)) => (Vec::new(), Vec::new()),
@@ -117,7 +118,11 @@ impl Executor<'_> {
                 let (source, ..) = rows::parse_edge_key(&row)?;
                 asked.0.contains(source.digest())
             }
-            ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Changes(_) | ReadOp::History(_) => false,
+            ReadOp::Record(_)
+            | ReadOp::Conflicts(_)
+            | ReadOp::Candidates(_)
+            | ReadOp::Changes(_)
+            | ReadOp::History(_) => false,
             ReadOp::Names { of_edges } => is_node != *of_edges,
             ReadOp::In(_) if is_node => false,
             ReadOp::In(_) => {
@@ -147,6 +152,7 @@ impl NamedEntities {
             | ReadOp::EdgesLike(_)
             | ReadOp::Record(_)
             | ReadOp::Conflicts(_)
+            | ReadOp::Candidates(_)
             | ReadOp::Changes(_)
             | ReadOp::History(_)
             | ReadOp::NumericIds(_)

@@ -66,6 +66,9 @@ pub enum ReadOp {
     NumericIds(IdQuery),
     /// Versions with their timestamps. From feature level 9.
     History(HistoryQuery),
+    /// The old and new versions of the writes and intents that [`Self::Conflicts`] would report. An edge's `of` is 1, and a response
+    /// that has a `resume` is incomplete. From feature level 10.
+    Candidates(ConflictQuery),
 }
 
 /// A filter on nodes.

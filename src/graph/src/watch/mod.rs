@@ -115,7 +115,7 @@ impl<S: GraphStore> CachingStore<S> {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(M265))
                 && match question {
-                    ReadOp::Conflicts(query) => watch.newest < query.since,
+                    ReadOp::Conflicts(query) | ReadOp::Candidates(query) => watch.newest < query.since,
                     ReadOp::Changes(ChangeQuery { since, .. })
                     | ReadOp::History(HistoryQuery::Changes { since, .. }) => watch.newest < *since,
                     _ => timestamp >= watch.retained && watch.filters.lack_all(question),
@@ -177,6 +177,7 @@ impl<S: GraphStore> CachingStore<S> {
             names: None,
             changes: match look.question {
                 ReadOp::Conflicts(ConflictQuery { since, .. })
+                | ReadOp::Candidates(ConflictQuery { since, .. })
                 | ReadOp::Changes(ChangeQuery { since, .. })
                 | ReadOp::History(HistoryQuery::Changes { since, .. }) => {
                     watch.recent.between(group, *since, look.timestamp)

@@ -172,6 +172,7 @@ impl Manifest {
 pub(super) fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
     let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
     catalogue.version = catalogue.version.max(above) + 1;
+    catalogue.retiring.clear();
     catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
     registers.set(Register::Catalogue, catalogue.encode());
     Ok(())

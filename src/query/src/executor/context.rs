@@ -153,12 +153,16 @@ impl DynContext<'_> {
             !run.only_reads && !plan.iter().any(|operator| matches!(operator, Operator::Batches(_)));
         if self.graph.records_reads() {
             run.reads = if run.only_reads { ReadLog::of_reader() } else { ReadLog::of_writer() };
+            run.reads.is_precise = self.graph.precise().is_some();
         }
     }
 
     /// Tells the graph what has been read from the projection.
     pub(super) fn report_reads(&mut self) {
         self.run.reads.take().into_iter().for_each(|read| self.graph.record_read(read));
+        for read in self.run.reads.take_precise() {
+            self.graph.precise().expect("the graph has asked for precise reads").record_precise(read);
+        }
     }
 
     /// Counts work, and yields to the runtime after each time slice: a statement can run for minutes without waiting.

@@ -100,7 +100,7 @@ impl DynContext<'_> {
         let touched = take(&mut self.run.pending.touched);
         if !touched.is_empty() {
             let mut free = &touched & &self.run.pending.nodes;
-            Box::pin(self.each_hop(&touched, |node, _, _| {
+            Box::pin(self.each_hop(&touched, false, |node, _, _| {
                 free.remove(&node);
                 Ok(())
             }))
@@ -125,7 +125,7 @@ impl DynContext<'_> {
         doomed.relationships.retain(|id| !overlay.deleted_relationships.contains(id));
         overlay_memory.add(doomed.len() * EntityIds::ID_BYTES, NAME, meter)?;
         let mut connected = BTreeSet::new();
-        self.each_hop(&doomed.nodes, |node, hop, run| {
+        self.each_hop(&doomed.nodes, detaches, |node, hop, run| {
             if doomed.relationships.contains(&hop.relationship.id) {
                 return Ok(());
             }
@@ -179,6 +179,7 @@ impl DynContext<'_> {
     async fn each_hop(
         &mut self,
         nodes: &BTreeSet<NodeId>,
+        are_deleted: bool,
         mut visit: impl FnMut(NodeId, &Hop, &mut Run) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let nodes: Vec<NodeId> = nodes.iter().copied().collect();
@@ -194,6 +195,10 @@ impl DynContext<'_> {
                 let page = self.graph.expand(&expansion, resume.as_deref()).await?;
                 self.checkpoint(STEP_WORK + page.items.len() * ROW_WORK).await?;
                 page.items.iter().try_for_each(|hop| visit(part[hop.from], hop, &mut self.run))?;
+                page.items
+                    .iter()
+                    .filter(|_| are_deleted)
+                    .for_each(|hop| self.graph.expect_deletion(&hop.relationship));
                 resume = page.resume;
                 if resume.is_none() {
                     break;

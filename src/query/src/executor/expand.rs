@@ -16,6 +16,7 @@ use super::{
     memory::hops_bytes,
     scan::{no_relationship, node_filter, with},
 };
+use crate::graph::Page;
 
 /// Nodes that a hop remembers to have reached. Others come again, which is only slower.
 const REACHED_MAX: usize = 100_000;
@@ -30,6 +31,38 @@ pub(super) struct Expanding {
     hops: std::vec::IntoIter<Hop>,
     resume: Option<Vec<u8>>,
     is_last: bool,
+}
+
+impl Expanding {
+    /// The hops to each row's known node, if the graph can find them without reading the other relationships of either end.
+    async fn between(&self, to: Slot, session: &mut DynContext<'_>) -> Result<Option<Vec<Hop>>, Error> {
+        let Some(graph) = session.graph.precise() else { return Ok(None) };
+        let (Expansion { from, direction, kinds, to: filter }, mut pairs, mut ends) =
+            (&self.expansion, Vec::new(), Vec::new());
+        for (place, rows) in self.places.iter().enumerate() {
+            let mut far =
+                Vec::from_iter(rows.iter().filter_map(|row| node_id(&self.rows[*row], to).copied()));
+            far.dedup();
+            for far in far {
+                pairs.extend(direction.orientations([from[place], far]));
+                ends.resize(pairs.len(), (place, far));
+            }
+        }
+        let Some(found) = graph.relationships_between(&pairs, kinds).await? else { return Ok(None) };
+        let found = Vec::from_iter(ends.into_iter().zip(found).filter(|(_, found)| !found.is_empty()));
+        let nodes = session.nodes(&Vec::from_iter(found.iter().map(|((_, far), _)| *far))).await?;
+        let mut hops = Vec::new();
+        for (((from, _), relationships), node) in found.into_iter().zip(nodes) {
+            if let Some(node) = node.filter(|node| matches_node(node, filter)) {
+                hops.extend(relationships.into_iter().map(|relationship| Hop {
+                    from,
+                    relationship,
+                    node: Arc::clone(&node),
+                }));
+            }
+        }
+        Ok(Some(hops))
+    }
 }
 
 /// Whether a relationship is one that the pattern means.
@@ -158,8 +191,16 @@ impl Stage {
         let State::Expand(expanding) = &mut self.state else { return Ok(Output::Finished) };
         if expanding.hops.len() == 0 {
             self.held.release(&session.run.meter);
-            let page =
-                session.expand(&expanding.expansion, expand.unread, expanding.resume.as_deref()).await?;
+            let between = match expand.into && expanding.resume.is_none() {
+                true => Box::pin(expanding.between(expand.to, session)).await?,
+                false => None,
+            };
+            let page = match between {
+                Some(items) => Page { items, resume: None },
+                None => {
+                    session.expand(&expanding.expansion, expand.unread, expanding.resume.as_deref()).await?
+                }
+            };
             session.run.count_hits(self.place, page.items.len() + expanding.expansion.from.len());
             let reached = self.reached.capacity() * size_of::<NodeId>();
             self.held.add(hops_bytes(&page.items) + reached, "A hop", &session.run.meter)?;

@@ -103,7 +103,11 @@ impl Stage {
             session.run.meter.read_all_properties();
             let arguments = all(arguments, &mut row.values, &session.run.env())?;
             procedure.check_types(&arguments)?;
-            self.state = State::Search(Box::new((row, TextCursor::open(entity, &arguments, session).await?)));
+            let yields_score = columns.iter().any(|(column, _)| *column == 1);
+            self.state = State::Search(Box::new((
+                row,
+                TextCursor::open(entity, &arguments, yields_score, session).await?,
+            )));
             return Ok(Output::NOTHING_YET);
         };
         let (row, cursor) = &mut **search;

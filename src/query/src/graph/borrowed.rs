@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
-    Counted, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Read, Schema, SchemaChange, Unread,
+    Counted, Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, PreciseGraph, Read, Schema,
+    SchemaChange, Unread,
 };
 use crate::{
     csv::CsvFiles,
@@ -65,6 +66,10 @@ impl<G: Graph> Graph for &mut G {
 
     fn record_read(&mut self, read: Read) {
         (**self).record_read(read);
+    }
+
+    fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
+        (**self).precise()
     }
 
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {

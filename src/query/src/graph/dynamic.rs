@@ -4,7 +4,9 @@
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
-use super::{Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, Read, Schema, SchemaChange, Unread};
+use super::{
+    Expansion, Failure, Graph, Hop, Index, NodeFilter, Page, PreciseGraph, Read, Schema, SchemaChange, Unread,
+};
 use crate::{
     csv::CsvFiles,
     fragment::{Fragment, Scanned},
@@ -18,7 +20,8 @@ use crate::{
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
 
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// A future behind a trait object.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 macro_rules! dyn_graph {
     (
@@ -62,6 +65,7 @@ dyn_graph! {
     }
     {
         fn record_read(&mut self, read: Read);
+        fn precise(&mut self) -> Option<&mut dyn PreciseGraph>;
         fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>>;
         fn swap_input_snapshot(&mut self);
         fn expect_deletion(&mut self, relationship: &Relationship);

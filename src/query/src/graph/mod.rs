@@ -2,16 +2,19 @@
 
 mod borrowed;
 mod dynamic;
+mod precise;
 mod reads;
 mod schema;
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
-pub(crate) use self::dynamic::DynGraph;
 pub use self::{
+    dynamic::BoxFuture,
+    precise::{PreciseGraph, PreciseRead, RelationshipsBetween, Selection},
     reads::{Counted, Direction, Expansion, Hop, NodeFilter, Page, Read, Unread},
     schema::{Index, Schema, SchemaChange},
 };
+pub(crate) use self::{dynamic::DynGraph, precise::Condition};
 use super::{
     csv::CsvFiles,
     error::Error,
@@ -85,6 +88,12 @@ pub trait Graph: Send {
 
     /// A statement has read something from the projection.
     fn record_read(&mut self, _read: Read) {}
+
+    /// The transaction, if it records reads more narrowly than [`Read`] can.
+    #[doc(hidden)]
+    fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
+        None
+    }
 
     /// Where a statement may put rows that do not fit in its memory. Without, it is refused.
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {

@@ -66,6 +66,12 @@ impl Direction {
             Self::Both => Self::Both,
         }
     }
+
+    /// The source and target of the relationships that lead from one node to another in this direction.
+    pub(crate) fn orientations(self, [from, to]: [NodeId; 2]) -> impl Iterator<Item = [NodeId; 2]> {
+        let has_incoming = self == Self::In || self == Self::Both && from != to;
+        (self != Self::In).then_some([from, to]).into_iter().chain(has_incoming.then_some([to, from]))
+    }
 }
 
 /// Relationships that are wanted.

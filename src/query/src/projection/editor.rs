@@ -21,7 +21,6 @@ pub struct ProjectionEditor {
     /// Everything but its tables, which the editors above hold.
     projection: Projection,
     size: PageSize,
-    adjacency_bytes: usize,
     invalidates_plans: bool,
     /// The nodes that were found last. Consecutive changes often name the same ones.
     recent: Cell<[Option<(NodeId, DenseId)>; 2]>,
@@ -59,6 +58,15 @@ impl ProjectionEditor {
     pub fn with_page_size(items: usize) -> Self {
         let size = PageSize::new(items);
         Self { nodes: TableEditor::new(size), relationships: TableEditor::new(size), size, ..Self::default() }
+    }
+
+    /// An editor of a private copy of a snapshot. It takes constant time: pages are copied when they change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fork(snapshot: &Projection) -> Self {
+        let [nodes, relationships] =
+            [&snapshot.nodes, &snapshot.relationships].map(|table| TableEditor::fork(table.clone()));
+        Self { nodes, relationships, projection: snapshot.clone(), ..Self::default() }
     }
 
     /// The current state. Later changes do not affect it.
@@ -180,7 +188,8 @@ impl ProjectionEditor {
             let (near, far) = (ends[end as usize], ends[end.opposite() as usize]);
             let lists = &mut self.projection.types.page_mut(tag).adjacency[end as usize];
             let rank = link_rank(&self.relationships.table, lists.of(near), far, &relationship.id.0);
-            self.adjacency_bytes += lists.insert(near, rank, Link { node: far, relationship: id }, self.size);
+            self.projection.adjacency_bytes +=
+                lists.insert(near, rank, Link { node: far, relationship: id }, self.size);
             self.count_labels(tag, end, near, 1);
         }
         id
@@ -194,7 +203,7 @@ impl ProjectionEditor {
             let (near, far) = (ends[end as usize], ends[end.opposite() as usize]);
             let lists = &mut self.projection.types.page_mut(tag).adjacency[end as usize];
             let rank = link_rank(&self.relationships.table, lists.of(near), far, &identity);
-            self.adjacency_bytes -= lists.remove(near, rank);
+            self.projection.adjacency_bytes -= lists.remove(near, rank);
             self.count_labels(tag, end, near, -1);
         }
         self.relationships.remove(id);
@@ -222,7 +231,8 @@ impl ProjectionEditor {
         change(self);
         for place in places {
             let (old, new) = (old.iter().find(|(own, _)| *own == place), entry(self, place));
-            if old.is_some() || new.is_some() {
+            let is_same = old.zip(new.as_ref()).is_some_and(|((_, old), new)| old.compare(new).is_eq());
+            if !is_same && (old.is_some() || new.is_some()) {
                 let old = old.map(|(_, entry)| entry).filter(|_| new.is_none() || !mutant!(M346));
                 Arc::make_mut(&mut self.projection.indexes)[place].replace(old, new, self.size);
             }
@@ -272,9 +282,12 @@ impl ProjectionEditor {
         let tables = [&self.nodes, &self.relationships];
         ProjectionBytes {
             topology: tables.map(TableEditor::topology_bytes).iter().sum::<usize>()
-                + self.adjacency_bytes
+                + self.projection.adjacency_bytes
                 + self.projection.by_identity.len() * IDENTITY_BYTES,
-            columns: tables.map(|editor| editor.column_bytes + editor.table.properties.bytes).iter().sum(),
+            columns: tables
+                .map(|editor| editor.table.column_bytes + editor.table.properties.bytes)
+                .iter()
+                .sum(),
             indexes: self.projection.indexes.iter().map(SortedIndex::bytes).sum(),
         }
     }

@@ -56,6 +56,46 @@ pub(crate) struct Bounds {
     pub(crate) prefix: Option<Value>,
 }
 
+impl Bounds {
+    pub(crate) fn is_open(&self) -> bool {
+        self.rank().is_none()
+    }
+
+    /// Whether a seek returns the entities with this value.
+    pub(crate) fn contains(&self, value: &Value) -> bool {
+        self.is_open() || !self.is_before_start(value) && self.is_before_end(value)
+    }
+
+    /// Only values of one type compare.
+    fn rank(&self) -> Option<u8> {
+        self.prefix.as_ref().or(self.lower.as_ref()).or(self.upper.as_ref()).map(type_rank)
+    }
+
+    fn is_before_start(&self, value: &Value) -> bool {
+        match self.prefix.as_ref().or(sortable(self.lower.as_ref())) {
+            Some(bound) => order(value, bound).is_lt(),
+            None => Some(type_rank(value)) < self.rank(),
+        }
+    }
+
+    fn is_before_end(&self, value: &Value) -> bool {
+        match (&self.prefix, sortable(self.upper.as_ref())) {
+            (Some(bound @ Value::String(prefix)), _) => {
+                order(value, bound).is_lt()
+                    || matches!(value, Value::String(text) if text.starts_with(&**prefix))
+            }
+            (Some(_), _) => false,
+            (None, Some(bound)) => order(value, bound).is_le(),
+            (None, None) => Some(type_rank(value)) <= self.rank(),
+        }
+    }
+}
+
+/// Lists compare in another order than they sort in.
+fn sortable(bound: Option<&Value>) -> Option<&Value> {
+    bound.filter(|bound| !matches!(bound, Value::List(_)))
+}
+
 impl Values {
     #[inline]
     fn with_part<T>(&self, place: usize, read: impl FnOnce(&Value) -> T) -> T {
@@ -83,7 +123,12 @@ impl Values {
 }
 
 impl Entry {
-    fn compare(&self, other: &Self) -> Ordering {
+    /// The value of one of the index's properties.
+    pub(crate) fn value(&self, place: usize) -> Value {
+        self.values.with_part(place, Value::clone)
+    }
+
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
         let by_values = match (&self.values, &other.values) {
             (Values::Integer(a), Values::Integer(b)) => a.cmp(b),
             (Values::Text(a), Values::Text(b)) => a.cmp(b),
@@ -170,9 +215,6 @@ impl SortedIndex {
 
     /// Replaces the entry of an entity.
     pub(super) fn replace(&mut self, old: Option<&Entry>, new: Option<Entry>, size: PageSize) {
-        if old.zip(new.as_ref()).is_some_and(|(old, new)| old.compare(new).is_eq()) {
-            return;
-        }
         if let Some(old) = old {
             self.entries.remove(self.entries.partition_point(|entry| entry.compare(old).is_lt()));
         }
@@ -200,31 +242,11 @@ impl SortedIndex {
                 other => other.is_lt(),
             })
         };
-        let Bounds { lower, upper, prefix } = bounds;
-        let Some(example) = prefix.as_ref().or(lower.as_ref()).or(upper.as_ref()) else {
+        if bounds.is_open() {
             return first_not(&|_| false)..first_not(&|_| true);
-        };
-        // Only values of one type compare. Lists compare in another order than they sort in.
-        let (next, rank) = (known.len(), type_rank(example));
-        let [lower, upper] =
-            [lower, upper].map(|bound| bound.as_ref().filter(|bound| !matches!(bound, Value::List(_))));
-        let start = first_not(&|values| {
-            let is_below = |bound| values.compare_part(next, bound).is_lt();
-            match prefix.as_ref().or(lower) {
-                Some(bound) => is_below(bound),
-                None => values.with_part(next, type_rank) < rank,
-            }
-        });
-        let end = first_not(&|values| match (prefix, upper) {
-            (Some(bound @ Value::String(prefix)), _) => {
-                let has_prefix =
-                    |value: &Value| matches!(value, Value::String(text) if text.starts_with(&**prefix));
-                values.compare_part(next, bound).is_lt() || values.with_part(next, has_prefix)
-            }
-            (Some(_), _) => false,
-            (None, Some(bound)) => values.compare_part(next, bound).is_le(),
-            (None, None) => values.with_part(next, type_rank) <= rank,
-        });
+        }
+        let start = first_not(&|values| values.with_part(known.len(), |value| bounds.is_before_start(value)));
+        let end = first_not(&|values| values.with_part(known.len(), |value| bounds.is_before_end(value)));
         start..end.max(start)
     }
 }

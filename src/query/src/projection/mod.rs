@@ -11,6 +11,7 @@ mod dictionary;
 mod directory;
 mod editor;
 mod index;
+mod lookup;
 mod sequence;
 mod table;
 mod table_editor;
@@ -94,6 +95,7 @@ pub struct Projection {
     /// The hash of each node's identity in the upper half, and its dense id in the lower one.
     by_identity: Sequence<u64>,
     types: Directory<RelationshipType>,
+    adjacency_bytes: usize,
     indexes: Arc<Vec<SortedIndex>>,
     /// Snapshots share this while a plan for one suits the others.
     epoch: Arc<()>,
@@ -274,7 +276,8 @@ impl Projection {
         (*table.identity(link.relationship) == wanted.id.0).then_some(link.relationship)
     }
 
-    pub(crate) fn node_id(&self, id: DenseId) -> NodeId {
+    #[doc(hidden)]
+    pub fn node_id(&self, id: DenseId) -> NodeId {
         NodeId(*self.nodes.identity(id))
     }
 
@@ -289,7 +292,8 @@ impl Projection {
     }
 
     /// `None`: a property has to be read from the store.
-    pub(crate) fn node(&self, id: DenseId) -> Option<Node> {
+    #[doc(hidden)]
+    pub fn node(&self, id: DenseId) -> Option<Node> {
         Some(Node { properties: self.nodes.properties_of(id)?, ..self.labelled_node(id) })
     }
 
@@ -298,14 +302,16 @@ impl Projection {
     }
 
     /// A relationship without its properties.
-    pub(crate) fn bare_relationship(&self, id: DenseId) -> Relationship {
+    #[doc(hidden)]
+    pub fn bare_relationship(&self, id: DenseId) -> Relationship {
         let [start, end] = self.relationships.ends(id).map(|node| self.node_id(node));
         let (kind, id) = (Arc::clone(self.type_name(id)), RelationshipId(*self.relationships.identity(id)));
         Relationship { id, kind, start, end, properties: Map::new() }
     }
 
     /// `None`: a property has to be read from the store.
-    pub(crate) fn relationship(&self, id: DenseId) -> Option<Relationship> {
+    #[doc(hidden)]
+    pub fn relationship(&self, id: DenseId) -> Option<Relationship> {
         Some(Relationship { properties: self.relationships.properties_of(id)?, ..self.bare_relationship(id) })
     }
 }

@@ -3,7 +3,7 @@
 //! A *tag* is a label or a relationship type. A page is filled with entities of one set of tags, so its columns are dense and a
 //! scan skips other pages. A node keeps its dense id when its labels change.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     DenseId,
@@ -34,9 +34,13 @@ pub(crate) struct Table {
     pub(crate) properties: Dictionary,
     /// The sorted sets of tags that entities have, by number.
     pub(super) tag_sets: Directory<[Tag]>,
+    pub(super) tag_set_numbers: Arc<BTreeMap<Vec<Tag>, u32>>,
     pub(super) by_tag: Directory<Members>,
     pub(super) all: Members,
     pub(super) columns: Directory<ColumnStatistics>,
+    /// Bytes of the pages, without their columns.
+    pub(super) page_bytes: usize,
+    pub(super) column_bytes: usize,
 }
 
 /// The entities with some tag.

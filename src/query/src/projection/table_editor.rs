@@ -1,9 +1,6 @@
 //! Changes a [`Table`]: allocates dense ids, and keeps columns, counts and page lists in step.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     DenseId, PageSize,
@@ -25,13 +22,9 @@ const TAG_SET_BYTES: usize = 160;
 pub(super) struct TableEditor {
     pub(super) table: Table,
     size: PageSize,
-    tag_sets: BTreeMap<Vec<Tag>, u32>,
     /// The pages with a free slot, after their tag set.
     open_pages: BTreeSet<(u32, u32)>,
     free_pages: Vec<u32>,
-    /// Bytes of the pages, without their columns.
-    page_bytes: usize,
-    pub(super) column_bytes: usize,
     /// Plans made before the latest changes may be poor, or may seek a column that lacks values.
     pub(super) invalidates_plans: bool,
 }
@@ -41,8 +34,13 @@ impl TableEditor {
         Self { size, ..Self::default() }
     }
 
+    /// An editor of a snapshot's table. It knows no free slots, so new entities get pages of their own and copy none.
+    pub(super) fn fork(table: Table) -> Self {
+        Self { table, ..Self::default() }
+    }
+
     pub(super) fn topology_bytes(&self) -> usize {
-        self.page_bytes + self.table.tags.bytes + self.tag_sets.len() * TAG_SET_BYTES
+        self.table.page_bytes + self.table.tags.bytes + self.table.tag_set_numbers.len() * TAG_SET_BYTES
     }
 
     /// The number of a set of labels or of a type.
@@ -50,11 +48,13 @@ impl TableEditor {
         let mut tags: Vec<Tag> =
             names.into_iter().map(|name| self.table.tags.intern(name, self.size)).collect();
         tags.sort_unstable();
-        let next = self.tag_sets.len() as u32;
-        *self.tag_sets.entry(tags).or_insert_with_key(|tags| {
-            *self.table.tag_sets.entry(next) = Some(tags[..].into());
-            next
-        })
+        if let Some(number) = self.table.tag_set_numbers.get(&tags) {
+            return *number;
+        }
+        let next = self.table.tag_set_numbers.len() as u32;
+        *self.table.tag_sets.entry(next) = Some(tags[..].into());
+        Arc::make_mut(&mut self.table.tag_set_numbers).insert(tags, next);
+        next
     }
 
     /// Adds an entity without properties. Snapshots are immutable, so the id of a deleted entity can be used again at once.
@@ -82,7 +82,7 @@ impl TableEditor {
         if let Some(sets) = &mut page.tag_sets {
             Arc::make_mut(sets)[slot] = tag_set;
         }
-        self.page_bytes += bytes_of(page) - before;
+        self.table.page_bytes += bytes_of(page) - before;
         if page.live.len() == self.size.limit(PAGE_SLOTS) {
             self.open_pages.remove(&(tag_set, number));
         }
@@ -96,7 +96,7 @@ impl TableEditor {
         assert!(number < DenseId::MAX / PAGE_SLOTS as u32, "the memory limit keeps dense ids within 32 bits");
         self.table.page_bound = self.table.page_bound.max(number + 1);
         let page = Page { tag_set, ..Page::default() };
-        self.page_bytes += bytes_of(&page);
+        self.table.page_bytes += bytes_of(&page);
         *self.table.pages.entry(number) = Some(Arc::new(page));
         self.open_pages.insert((tag_set, number));
         number
@@ -110,7 +110,7 @@ impl TableEditor {
         page.live.set(slot, false);
         self.open_pages.insert((page_set, number));
         if page.live.is_empty() {
-            self.page_bytes -= bytes_of(page);
+            self.table.page_bytes -= bytes_of(page);
             *self.table.pages.entry(number) = None;
             self.open_pages.remove(&(page_set, number));
             self.free_pages.push(number);
@@ -146,7 +146,7 @@ impl TableEditor {
         let page = self.table.pages.page_mut(number);
         let (old_set, before) = (page.tag_set_of(slot), bytes_of(page));
         Arc::make_mut(page.tag_sets.get_or_insert_with(|| Arc::new([page.tag_set; _])))[slot] = tag_set;
-        self.page_bytes += bytes_of(page) - before;
+        self.table.page_bytes += bytes_of(page) - before;
         let (old, new) = (self.tags(old_set), self.tags(tag_set));
         new.iter().filter(|tag| !old.contains(tag)).for_each(|tag| self.join(number, Some(*tag)));
         old.iter().filter(|tag| !new.contains(tag)).for_each(|tag| self.leave(number, Some(*tag)));
@@ -226,7 +226,7 @@ impl TableEditor {
         let columns = &mut self.table.pages.page_mut(page).columns;
         let place = columns.binary_search_by_key(&property, |(own, _)| *own).unwrap_or_else(|place| {
             columns.insert(place, (property, Arc::default()));
-            self.column_bytes += Cells::overhead_bytes();
+            self.table.column_bytes += Cells::overhead_bytes();
             place
         });
         let figures = |cells: &Cells| (cells.stored_count(), cells.value_bytes());
@@ -235,7 +235,7 @@ impl TableEditor {
         let mut after = figures(&columns[place].1);
         if columns[place].1.is_empty() {
             columns.remove(place);
-            self.column_bytes -= Cells::overhead_bytes();
+            self.table.column_bytes -= Cells::overhead_bytes();
             after = (0, 0);
         }
         if after != before {
@@ -243,7 +243,7 @@ impl TableEditor {
             let had_stored = column.stored > 0;
             column.stored = column.stored + after.0 - before.0;
             column.value_bytes = column.value_bytes + after.1 - before.1;
-            self.column_bytes = self.column_bytes + after.1 - before.1;
+            self.table.column_bytes = self.table.column_bytes + after.1 - before.1;
             self.invalidates_plans |= had_stored != (column.stored > 0) && !mutant!(M344);
         }
     }

@@ -2,15 +2,35 @@
 
 use std::sync::Arc;
 
-use super::{EntityKey, SearchIndex};
+use super::{EntityKey, SearchIndex, SearchView};
 use crate::{
     EntityKind, Error, Map, Node, NodeFilter, NodeId, Projection, RelationshipId, Value,
     executor::DynContext,
+    graph::{Condition, PreciseRead, Selection},
     meter::{Meter, node_bytes, relationship_bytes},
 };
 
 /// Entities that are read by key at a time.
 pub(super) const FETCH_MAX: usize = 256;
+
+/// The contents of an index. A search that gets them must call [`record`] before it returns a row.
+pub(super) async fn view(
+    index: &SearchIndex,
+    session: &mut DynContext<'_>,
+) -> Result<Option<SearchView>, Error> {
+    match session.graph.precise() {
+        Some(graph) => Ok(graph.unrecorded_view(index).await),
+        None => Ok(session.graph.search_view(index).await?),
+    }
+}
+
+/// Records that a search depends on the covered entities which meet a condition, or on all.
+pub(super) fn record(index: &SearchIndex, condition: Option<&Condition>, session: &mut DynContext<'_>) {
+    let Some(graph) = session.graph.precise().filter(|_| !mutant!(M371)) else { return };
+    for selection in Selection::of_any(index.entity, &index.labels, &[], condition) {
+        graph.record_precise(PreciseRead::Selection(selection));
+    }
+}
 
 /// Visits each covered entity once: those among `keys`, or else all.
 pub(super) async fn visit(
@@ -40,7 +60,10 @@ pub(super) async fn fetch(
         let ids = Vec::from_iter(keys.iter().map(|key| NodeId(key.id)));
         let nodes = match session.graph.projection().and_then(|projection| projected(&projection, &ids)) {
             Some(nodes) => nodes,
-            None => session.graph.nodes(&ids).await?,
+            None => match session.graph.precise() {
+                Some(graph) => graph.unrecorded_nodes(&ids).await?,
+                None => session.graph.nodes(&ids).await?,
+            },
         };
         let covered = nodes.into_iter().map(|node| {
             node.filter(|node| index.labels.iter().any(|label| node.labels.contains(label))).map(Value::Node)
@@ -54,7 +77,7 @@ pub(super) async fn fetch(
     Ok(covered.collect())
 }
 
-/// `None`: one of the nodes has to be read from the store. The index's view has put them into the read set.
+/// `None`: one of the nodes has to be read from the store. The search records what it depends on.
 fn projected(projection: &Projection, ids: &[NodeId]) -> Option<Vec<Option<Arc<Node>>>> {
     let node = |id| projection.node(id).map(|node| Some(Arc::new(node)));
     ids.iter().map(|id| projection.find_node(*id).map_or(Some(None), node)).collect()

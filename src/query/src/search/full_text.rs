@@ -1,16 +1,20 @@
 //! Runs a full-text search, and yields its matches a page at a time, best first.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use super::{
     Candidate, EntityKey, FieldStatistics, Frequency, NAME, Scorer, SearchIndex, SearchKind, Statistics,
     TextMatches, TextQuery, count_of,
-    entities::{FETCH_MAX, entity_bytes, fetch, visit},
+    entities::{FETCH_MAX, entity_bytes, fetch, record, view, visit},
     index_named, lucene,
 };
 use crate::{
     Analyzer, EntityKind, Error, Map, Value,
     executor::DynContext,
+    graph::Condition,
     meter::{MemoryReservation, Meter},
 };
 
@@ -23,7 +27,7 @@ const GROWTH: usize = 16;
 #[derive(Debug)]
 pub(crate) struct TextCursor {
     index: SearchIndex,
-    query: TextQuery,
+    query: Arc<TextQuery>,
     statistics: Statistics,
     indexed: Option<Box<dyn TextMatches>>,
     /// The matches that the index does not serve, and that are not yielded yet.
@@ -54,6 +58,7 @@ impl TextCursor {
     pub(crate) async fn open(
         entity: EntityKind,
         arguments: &[Value],
+        yields_score: bool,
         session: &mut DynContext<'_>,
     ) -> Result<Self, Error> {
         let index = index_named(&session.graph, &arguments[0], "FULLTEXT", entity)?;
@@ -70,9 +75,9 @@ impl TextCursor {
         // `LIMIT` itself refuses a bad count.
         let needed = arguments.get(3).and_then(|count| count_of(count, "").ok()).unwrap_or(usize::MAX);
         let (skip, limit) = (option("skip", 0)?, option("limit", usize::MAX)?.min(needed));
-        let query = lucene::parse(text, &index.properties, analyzer)?;
+        let query = Arc::new(lucene::parse(text, &index.properties, analyzer)?);
 
-        let (view, mut memory) = (session.graph.search_view(&index).await?, MemoryReservation::default());
+        let (view, mut memory) = (view(&index, session).await?, MemoryReservation::default());
         let meter = &session.run.meter;
         let indexed = match &view {
             Some(view) => view.reader.matches(&query, &view.changed, &|units| meter.tick(units))?,
@@ -106,6 +111,18 @@ impl TextCursor {
             cursor.add_scanned(analyzer, entity, properties, meter)
         })
         .await?;
+        if let Some(depth) = cursor.depth.filter(|_| limit > 0) {
+            cursor.rank(depth, &session.run.meter)?;
+        }
+        // BM25 uses the whole corpus, so the scores and the order of several matches depend on every indexed entity.
+        let is_unranked =
+            (!yields_score || mutant!(M400)) && cursor.depth.is_none() && cursor.ranked.len() <= 1;
+        let condition = is_unranked.then(|| Condition::Text {
+            properties: index.properties.clone(),
+            analyzer,
+            query: Arc::clone(&cursor.query),
+        });
+        record(&index, condition.as_ref(), session);
         Ok(cursor)
     }
 

@@ -1,9 +1,13 @@
 //! The frequency of a query's leaf in a text. Scans and indexes share these rules.
 
-use std::ops::{Bound, RangeBounds};
+use std::{
+    cell::Cell,
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
 
-use super::{Glob, Matcher, Terms, Tick};
-use crate::Error;
+use super::{Analyzer, Glob, Matcher, Terms, TextQuery, Tick};
+use crate::{Error, Map};
 
 /// How often a leaf occurs, in fractions of an [`OCCURRENCE`].
 pub type Frequency = u32;
@@ -11,6 +15,28 @@ pub type Frequency = u32;
 pub const OCCURRENCE: Frequency = 6;
 /// Bytes of a term beyond which it matches only exactly.
 const TERM_BYTES_MAX: usize = 255;
+
+/// Units of work after which [`TextQuery::may_match`] assumes a match. Nothing can cancel it.
+const MATCH_WORK_MAX: usize = 1 << 16;
+
+impl TextQuery {
+    /// False only if an entity does not match in an index of these fields.
+    pub(crate) fn may_match(&self, analyzer: Analyzer, fields: &[Arc<str>], properties: &Map) -> bool {
+        let terms = Vec::from_iter(fields.iter().map(|name| analyzer.property_terms(properties.get(name))));
+        let work = Cell::new(0);
+        let tick = |units: usize| {
+            work.set(units.saturating_add(work.get()));
+            if work.get() <= MATCH_WORK_MAX {
+                Ok(())
+            } else {
+                Err(Error::argument("The query takes too long"))
+            }
+        };
+        let frequencies: Result<Vec<_>, _> =
+            self.leaves.iter().map(|leaf| leaf.matcher.frequency(&terms[leaf.field], &tick)).collect();
+        frequencies.map_or(true, |frequencies| self.is_match(&frequencies))
+    }
+}
 
 impl Matcher {
     /// How often it matches in a field.

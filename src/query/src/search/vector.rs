@@ -1,17 +1,18 @@
 //! Similarity of vectors, and nearest neighbours.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     Candidate, EntityKey, NAME, SearchIndex, SearchKind, SearchView, count_of,
-    entities::{FETCH_MAX, entity_bytes, visit},
+    entities::{FETCH_MAX, entity_bytes, record, view, visit},
     index_named,
 };
 use crate::{
     EntityKind, Error, Value,
     executor::DynContext,
+    graph::Condition,
     meter::{MemoryReservation, Meter},
 };
 
@@ -60,7 +61,7 @@ impl Similarity {
             .ok_or_else(|| Error::argument(format!("A vector is a list of finite numbers{zeros}")))
     }
 
-    fn score(self, a: &[f64], b: &[f64]) -> f64 {
+    pub(crate) fn score(self, a: &[f64], b: &[f64]) -> f64 {
         self.score_at(a.iter().zip(b).map(|(a, b)| (a - b) * (a - b)).sum())
     }
 
@@ -95,7 +96,7 @@ pub(crate) async fn nearest(
     session: &mut DynContext<'_>,
 ) -> Result<Vec<Vec<Value>>, Error> {
     let index = index_named(&session.graph, &arguments[0], "VECTOR", entity)?;
-    let SearchKind::Vector { dimensions, similarity, .. } = index.kind else {
+    let SearchKind::Vector { dimensions, similarity, is_approximate } = index.kind else {
         unreachable!("the index was found by its kind")
     };
     let (count, query) =
@@ -119,13 +120,26 @@ pub(crate) async fn nearest(
         best: BTreeMap::new(),
         memory: MemoryReservation::default(),
     };
-    let is_served = match session.graph.search_view(&ranking.index).await? {
+    let is_served = match view(&ranking.index, session).await? {
         Some(view) => ranking.add_indexed(view, session).await?,
         None => false,
     };
     if !is_served {
         ranking.add(None, session).await?;
     }
+    // With fewer results than were wanted any vector would be one, and any may change the course of an approximate search.
+    let worst = ranking
+        .best
+        .last_key_value()
+        .filter(|_| (ranking.best.len() == count || mutant!(M399)) && !is_approximate);
+    let property = Arc::clone(&ranking.index.properties[0]);
+    let condition = worst.map(|(worst, _)| Condition::Near {
+        property,
+        similarity,
+        query: ranking.query.into(),
+        score: worst.score,
+    });
+    record(&ranking.index, condition.as_ref(), session);
     ranking.memory.release(&session.run.meter);
     Ok(ranking.best.into_iter().map(|(hit, entity)| vec![entity, Value::Float(hit.score)]).collect())
 }

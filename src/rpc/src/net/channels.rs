@@ -11,10 +11,10 @@ use kotoba_db_cluster_proto::v1::{
     replication_service_client::ReplicationServiceClient,
     transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
+use kotoba_error::{ClusterError, ErrorCode};
 use tokio::sync::watch;
 
 use crate::{
-    error::{ClusterError, ErrorCode},
     net::{
         credentials::{Caller, Signature, Signed},
         path::{Path, Tunnel},

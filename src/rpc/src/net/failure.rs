@@ -2,12 +2,10 @@
 
 use std::{error::Error, io};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use tonic::{Code, ConnectError, Status};
 
-use crate::{
-    error::{ClusterError, ErrorCode},
-    wire::errors::CODE_KEY,
-};
+use crate::wire::errors::CODE_KEY;
 
 /// The error behind a failed call. `address` is who was asked.
 pub fn from_status(status: &Status, address: &str) -> ClusterError {

@@ -2,9 +2,8 @@
 
 use std::{fmt, str::FromStr};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use tonic::metadata::AsciiMetadataValue;
-
-use crate::error::{ClusterError, ErrorCode};
 
 /// The header that carries the token of a secret.
 pub const SECRET_HEADER: &str = "kotoba-cluster-secret";

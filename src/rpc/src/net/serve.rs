@@ -2,6 +2,7 @@
 
 use std::{future::Future, io, net::SocketAddr, time::Duration};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use thiserror::Error;
 use tonic::{Status, codegen::http::Response, service::Routes, transport::Endpoint};
@@ -14,7 +15,6 @@ use {
 
 use super::tls::Tls;
 use crate::{
-    error::{ClusterError, ErrorCode},
     net::{self, Dial, TcpListener, Timing},
     types::config::NetworkTuning,
     wire::errors,

@@ -1,10 +1,9 @@
 //! The indexes and constraints of a cluster, as the meta group keeps them.
 
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::guard::ConstraintSet;
 use kotoba_query::{EntityKind, Index, IndexKey, SchemaChange, SearchIndex};
 use serde::{Deserialize, Serialize};
-
-use crate::error::{ClusterError, ErrorCode};
 
 /// All of them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +16,9 @@ pub struct Catalogue {
     /// From feature level 9.
     #[serde(skip)]
     pub search_indexes: Vec<SearchIndex>,
+    /// Unique keys that are dropped, and still enforced because transactions may have relied on them. Released programs ignore them.
+    #[serde(skip)]
+    pub retiring: Vec<Rule>,
 }
 
 /// An index or a constraint.
@@ -71,6 +73,11 @@ impl Rule {
     pub fn is_constraint(&self) -> bool {
         self.is_unique || self.is_required
     }
+
+    /// Whether a seek may rely on finding at most one node.
+    pub fn is_unique_key(&self) -> bool {
+        self.is_unique && self.is_ready && !self.is_of_relationships
+    }
 }
 
 impl Catalogue {
@@ -85,7 +92,11 @@ impl Catalogue {
             let (rules, rest) = postcard::take_from_bytes::<Vec<Rule>>(rest).map_err(unreadable)?;
             catalogue.rules.extend(rules.into_iter().map(|rule| Rule { is_of_relationships: true, ..rule }));
             if !rest.is_empty() {
-                catalogue.search_indexes = postcard::from_bytes(rest).map_err(unreadable)?;
+                let (search_indexes, rest) = postcard::take_from_bytes(rest).map_err(unreadable)?;
+                catalogue.search_indexes = search_indexes;
+                if !rest.is_empty() {
+                    catalogue.retiring = postcard::from_bytes(rest).map_err(unreadable)?;
+                }
             }
         }
         Ok(catalogue)
@@ -95,8 +106,11 @@ impl Catalogue {
     pub fn encode(&self) -> Vec<u8> {
         let (of_relationships, rules): (Vec<_>, _) =
             self.rules.iter().cloned().partition(|rule| rule.is_of_relationships);
-        let of_nodes = Self { rules, search_indexes: Vec::new(), ..*self };
+        let of_nodes = Self { rules, search_indexes: Vec::new(), retiring: Vec::new(), ..*self };
         let bytes = match (of_relationships.is_empty(), self.search_indexes.is_empty()) {
+            _ if !self.retiring.is_empty() => {
+                postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes, &self.retiring))
+            }
             (true, true) => postcard::to_allocvec(&of_nodes),
             (false, true) => postcard::to_allocvec(&(of_nodes, of_relationships)),
             (_, false) => postcard::to_allocvec(&(of_nodes, of_relationships, &self.search_indexes)),
@@ -122,7 +136,7 @@ impl Catalogue {
     }
 
     pub fn constraints(&self) -> impl Iterator<Item = &Rule> {
-        self.rules.iter().filter(|rule| rule.is_constraint())
+        self.rules.iter().filter(|rule| rule.is_constraint()).chain(&self.retiring)
     }
 
     /// What partitions have to know.
@@ -140,7 +154,7 @@ impl Catalogue {
 
     /// Whether nothing is left to do.
     pub fn is_settled(&self) -> bool {
-        self.spread == self.version && self.rules.iter().all(|rule| rule.is_ready)
+        self.spread == self.version && self.retiring.is_empty() && self.rules.iter().all(|rule| rule.is_ready)
     }
 
     /// Makes a change that is needed.
@@ -168,8 +182,13 @@ impl Catalogue {
     }
 
     pub fn remove(&mut self, is_it: impl Fn(&Rule) -> bool) {
-        let is_constraint = self.constraints().any(&is_it);
+        let is_constraint = self.rules.iter().any(|rule| rule.is_constraint() && is_it(rule));
         self.version += u64::from(is_constraint);
-        self.rules.retain(|rule| !is_it(rule));
+        self.retiring.extend(self.rules.extract_if(.., |rule| is_it(rule)).filter(Rule::is_unique_key));
+    }
+
+    /// Ends the enforcement of keys that no transaction can rely on any more.
+    pub fn retire(&mut self, rules: &[Rule]) {
+        self.version += u64::from(self.retiring.extract_if(.., |rule| rules.contains(rule)).count() > 0);
     }
 }

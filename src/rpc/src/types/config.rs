@@ -10,9 +10,9 @@ use std::{collections::HashMap, fmt, path::PathBuf, time::Duration};
 
 use kotoba_base::limits::{HIBERNATION_MAX, PARTITIONS_MAX, PROMISE_MAX};
 use kotoba_consensus::placement::REPLICATION_FACTOR_MAX;
+use kotoba_error::{ClusterError, ErrorCode};
 
 use super::cluster::{NodeId, NodeInfo};
-use crate::error::{ClusterError, ErrorCode};
 
 /// A setting that cannot work.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -104,3 +104,10 @@ fn tls_needs_all_three_files() {
         assert_eq!(TlsConfig::from_parts(cert, key, ca).map_err(|error| error.setting), Err("tls"));
     }
 }
+
+#[test]
+fn a_refused_setting_keeps_its_reason() {
+    let error =
+        ClusterError::from(ConfigError { setting: "raft.election_timeout", problem: "too short".into() });
+    assert_eq!(error.what(), "raft.election_timeout: too short");
+}

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
+use kotoba_error::{ClusterError, ErrorCode};
 
 use super::Receipt;
-use crate::error::{ClusterError, ErrorCode};
 
 /// How fresh an answer must be.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]

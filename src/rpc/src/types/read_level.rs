@@ -2,9 +2,8 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_query::excerpt;
-
-use crate::error::{ClusterError, ErrorCode};
 
 /// How recent a snapshot must be. At every level it is one consistent state of the graph.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,10 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_query::Privilege;
 use serde::{Deserialize, Serialize};
-
-use crate::error::{ClusterError, ErrorCode};
 
 /// What a user may do. Each role includes those before it.
 // A role is stored as its place in this list.

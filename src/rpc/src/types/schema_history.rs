@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::catalogue::Catalogue;
-use crate::error::{ClusterError, ErrorCode};
 
 /// The history travels with the registers.
 const RECORDS_MAX: usize = 1024;
@@ -54,7 +54,7 @@ impl SchemaHistory {
         let complete_from =
             self.complete_from.get_or_insert(if is_pristine { Timestamp::ZERO } else { timestamp });
         for name in names(current).symmetric_difference(&names(next)) {
-            let mut definition = Catalogue { version: 0, spread: 0, ..current.clone() };
+            let mut definition = Catalogue { version: 0, spread: 0, retiring: Vec::new(), ..current.clone() };
             retain(&mut definition, |own| own == *name);
             self.records.push(Record {
                 timestamp,

@@ -4,17 +4,19 @@ use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::{Register, Registers, absence};
-
-use crate::error::{ClusterError, ErrorCode};
+use kotoba_error::{ClusterError, ErrorCode};
 
 const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
 const REBUILD_AFTER: &str = "rebuild_after";
+const REPLAY: &str = "replay_transactions";
+const SKIP_UNCHANGED: &str = "skip_unchanged_writes";
 /// The ids of the clusters whose backups this one descends from. It is no admin's to change.
 const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
 
 /// The names of the settings, and their defaults.
-pub const SETTINGS: [(&str, &str); 2] = [(DEFER_UNIQUENESS, "false"), (REBUILD_AFTER, "5m")];
+pub const SETTINGS: [(&str, &str); 4] =
+    [(DEFER_UNIQUENESS, "false"), (REBUILD_AFTER, "5m"), (REPLAY, "true"), (SKIP_UNCHANGED, "false")];
 
 /// A node's value of a cluster setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,14 +74,16 @@ impl ClusterSettings {
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
         let value = value.map(str::trim);
         let problem = match (name, value) {
-            (DEFER_UNIQUENESS | REBUILD_AFTER, None) => return Ok(_ = self.0.remove(name)),
-            (DEFER_UNIQUENESS, Some(value @ ("true" | "false"))) => {
+            (DEFER_UNIQUENESS | REBUILD_AFTER | REPLAY | SKIP_UNCHANGED, None) => {
+                return Ok(_ = self.0.remove(name));
+            }
+            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, Some(value @ ("true" | "false"))) => {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
             (REBUILD_AFTER, Some(value)) if !value.contains('\n') && parse_rebuild_delay(value).is_ok() => {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
-            (DEFER_UNIQUENESS, _) => format!("{name} is true or false"),
+            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, _) => format!("{name} is true or false"),
             (REBUILD_AFTER, _) => {
                 format!("{name} is a time of at least {:?}, such as '5m', or 'off'", absence::DELAY_MIN)
             }
@@ -91,6 +95,16 @@ impl ClusterSettings {
     /// Whether a driver's transaction may have duplicates until it commits.
     pub fn defers_uniqueness(&self) -> bool {
         self.get(DEFER_UNIQUENESS) == "true"
+    }
+
+    /// Whether the server replays an explicit transaction after a conflict.
+    pub fn replays_transactions(&self) -> bool {
+        self.get(REPLAY) == "true"
+    }
+
+    /// Whether a write that changes nothing counts as a read.
+    pub fn skips_unchanged_writes(&self) -> bool {
+        self.get(SKIP_UNCHANGED) == "true"
     }
 
     /// How long a node may be missing before its replicas are rebuilt. `None`: for ever.

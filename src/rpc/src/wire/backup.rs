@@ -1,10 +1,10 @@
 //! How a `backup` client states the formats that it reads. It uses metadata: the released request types can get no new field.
 
 use kotoba_base::level::FeatureLevel;
+use kotoba_error::{ClusterError, ErrorCode};
 use tonic::Request;
 
 use super::errors;
-use crate::error::{ClusterError, ErrorCode};
 
 /// The metadata key of the highest feature level that the client reads.
 const LEVEL_KEY: &str = "kdb-backup-level";

@@ -8,15 +8,13 @@ use std::{
 
 use kotoba_base::limits::VALUE_DEPTH_MAX;
 use kotoba_db_cluster_proto::v1::{self, operation, value};
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     Block, Cid, Generation, GraphOperation, Operation, OperationDetails, OperationError, Properties, Value,
     ValueError,
 };
 
-use crate::{
-    error::{ClusterError, ErrorCode},
-    types::Staleness,
-};
+use crate::types::Staleness;
 
 /// The CID that a text of a request stands for.
 pub fn cid(text: &str) -> Result<Cid, ClusterError> {

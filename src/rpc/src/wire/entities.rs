@@ -2,13 +2,11 @@
 
 use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{Change, Marks};
 
 use super::{convert, errors};
-use crate::{
-    error::{ClusterError, ErrorCode},
-    types::{Direction, Entity, EntityKind, Neighbor, Query, Receipt, Version},
-};
+use crate::types::{Direction, Entity, EntityKind, Neighbor, Query, Receipt, Version};
 
 pub fn entity_to_wire(entity: Entity) -> v1::Entity {
     let cid = entity.cid.to_string();

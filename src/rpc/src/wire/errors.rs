@@ -2,9 +2,8 @@
 //! error's own code in the metadata under [`CODE_KEY`].
 
 use kotoba_base::limits::{GRPC_MESSAGE_BYTES_MAX, VALUE_DEPTH_MAX};
+use kotoba_error::{ClusterError, ErrorCode, GrpcCode, perhaps_done};
 use tonic::{Code, Status, metadata::MetadataValue};
-
-use crate::error::{ClusterError, ErrorCode, GrpcCode, Retry, perhaps_done};
 
 /// The metadata key of the error's code, as in `KDB-0012`.
 pub const CODE_KEY: &str = "kdb-error-code";
@@ -102,7 +101,7 @@ pub fn of_write(status: &Status) -> ClusterError {
 
 /// Whether asking again, or another node, may help.
 pub fn is_transient(error: &ClusterError) -> bool {
-    error.code().retry() == Retry::Same && error.code() != ErrorCode::Internal
+    error.is_transient()
 }
 
 /// A malformed field of a request.

@@ -3,10 +3,9 @@
 //! Indexes and constraints know a value by its type and its text. So a type must fit, and the text be the one that a statement
 //! would store.
 
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{Block, GraphOperation, Properties, Value, single::Extras};
 use kotoba_query::temporal;
-
-use crate::error::{ClusterError, ErrorCode};
 
 /// Types of properties that stand for times.
 pub const TEMPORAL: [&str; 6] = ["date", "localtime", "time", "localdatetime", "datetime", "duration"];

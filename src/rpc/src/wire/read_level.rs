@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use kotoba_db_cluster_proto::v1;
+use kotoba_error::ClusterError;
 use tonic::metadata::MetadataMap;
 
-use crate::{
-    error::ClusterError,
-    types::{Bookmark, Freshness, QueryOptions, ReadLevel},
-};
+use crate::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 
 const LEVEL: &str = "kotoba-consistency";
 const MAX_STALENESS: &str = "kotoba-max-staleness-ms";

@@ -5,11 +5,11 @@ use std::{collections::HashMap, sync::Arc};
 
 use kotoba_base::limits::VALUE_DEPTH_MAX;
 use kotoba_db_cluster_proto::v1::{self, datum::Kind};
+use kotoba_error::ClusterError;
 use kotoba_graph::Cid;
 use kotoba_query::{Map, Node, NodeId, Path, Point, Relationship, RelationshipId, Value, excerpt, temporal};
 
 use super::{convert::cid, errors::malformed};
-use crate::error::ClusterError;
 
 /// A value for the other side.
 pub fn datum(value: &Value) -> v1::Datum {

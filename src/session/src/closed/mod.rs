@@ -16,6 +16,7 @@ use kotoba_consensus::{
     raft::{GroupMap, Index},
 };
 use kotoba_graph::mvcc::CLOSED;
+use kotoba_isolation::{Locality, ReadSnapshot, projection::ProjectionSnapshot};
 use kotoba_query::Failure;
 use kotoba_rpc::{
     error::TOO_STALE,
@@ -29,8 +30,7 @@ use tokio::{
 };
 
 use super::{
-    Access, Locality, Transaction, TransactionManager, projection::Snapshot,
-    statement::options::BeginOptions, supervision::activity::Activity,
+    Transaction, TransactionManager, statement::options::BeginOptions, supervision::activity::Activity,
 };
 
 /// How long a reader waits for a round, and then for a timestamp of its own.
@@ -96,7 +96,7 @@ struct Candidate {
     /// The safe timestamp, or the projection's.
     timestamp: Timestamp,
     is_closed: bool,
-    projection: Option<Arc<Snapshot>>,
+    projection: Option<Arc<ProjectionSnapshot>>,
     age: Option<Duration>,
 }
 
@@ -120,12 +120,13 @@ impl TransactionManager {
         };
         self.closing.update(|state| state.served = state.served.max(timestamp));
         self.router.handle.shared.metrics.weak_reads.inc();
-        let mut reader =
-            Transaction { access: Access::ReadOnly, staleness: age, ..self.at(activity, timestamp, None) };
-        if is_closed {
-            (reader.admitted, reader.locality) = (self.closed_everywhere(), Locality::Closed);
-        }
-        projection.inspect(|snapshot| reader.pin_snapshot(snapshot));
+        let snapshot = if is_closed {
+            ReadSnapshot::admitted(timestamp, self.closed_everywhere(), Locality::Closed)
+        } else {
+            ReadSnapshot::at(timestamp)
+        };
+        let mut reader = Transaction { staleness: age, ..self.reader(activity, snapshot) };
+        projection.inspect(|projection| reader.core.offer_projection(projection, false));
         Ok(reader)
     }
 
@@ -190,7 +191,7 @@ impl TransactionManager {
         let (projection, is_isolated) = (self.projection.latest(), self.is_isolated());
         let state = self.closing.state.borrow();
         let (safe, is_cut_off) = (state.safe.get(), is_isolated || state.has_failed);
-        let of = |projection: Option<Arc<Snapshot>>| {
+        let of = |projection: Option<Arc<ProjectionSnapshot>>| {
             let (from, through) =
                 projection.as_ref().map_or((safe, safe), |snapshot| (snapshot.from, snapshot.through));
             let age = state.safe.complete_at(through).map(|at| clock::now().saturating_duration_since(at));

@@ -20,7 +20,7 @@ use crate::TransactionManager;
 pub(crate) struct IdAllocator(Mutex<Range<i64>>);
 
 impl TransactionManager {
-    pub(super) async fn allocate_numeric_id(&self) -> Result<i64, ClusterError> {
+    pub(crate) async fn allocate_numeric_id(&self) -> Result<i64, ClusterError> {
         if let Some(id) = self.id_allocator.0.try_lock().ok().and_then(|mut ids| ids.next()) {
             return Ok(id);
         }

@@ -1,18 +1,15 @@
-//! Buffers and commits writes.
+//! Commits writes.
 //!
 //! | module | role |
 //! |---|---|
-//! | `write_set` | the buffered writes, with savepoints |
-//! | `blocks` | encodes them as versions |
 //! | `id_allocator` | the numeric ids of new entities |
-//! | `prepare` | checks them, and chooses the kind of commit |
+//! | `prepare` | chooses the kind of commit |
 //! | `two_phase` | drives the coordinator |
 //! | `cleanup_schedule` | lets commits share the flushes of their cleanup |
 //! | `single_node` | the commit of a one-node cluster |
 //! | `proposal` | proposes an entry until its outcome is known |
 //! | `single_writes` | commits constrained single writes |
 
-pub(crate) mod blocks;
 pub(super) mod cleanup_schedule;
 pub(super) mod id_allocator;
 pub(crate) mod prepare;
@@ -20,4 +17,3 @@ pub(crate) mod proposal;
 mod single_node;
 pub(crate) mod single_writes;
 mod two_phase;
-pub(crate) mod write_set;

@@ -1,4 +1,4 @@
-//! Checks and encodes a transaction's write set, and chooses how to commit it.
+//! Chooses how to commit a transaction.
 
 use std::{
     collections::BTreeMap,
@@ -7,75 +7,19 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::{level::FeatureLevel, limits::TRANSACTION_BYTES_MAX};
+use kotoba_base::limits::TRANSACTION_BYTES_MAX;
 use kotoba_consensus::placement::PartitionId;
-use kotoba_graph::{Cid, guard::CommitHeader, transaction::Write};
-use kotoba_query::{Error, Failure, Monitor as _};
-use kotoba_rpc::error::{ClusterError, ErrorCode, of_statement};
-use kotoba_txn::{Plan, Timestamp, WriteScope};
+use kotoba_graph::{guard::CommitHeader, transaction::Write};
+use kotoba_isolation::commit::{CommitError, CommitPlan, PreparedWrites};
+use kotoba_query::Monitor as _;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::{Timestamp, WriteScope};
 
 use super::{proposal::Committer, two_phase::TwoPhaseCommit};
-use crate::{
-    Transaction, TransactionManager,
-    effects::DeferredChange,
-    read::read_set::Reads,
-    statement::graph::failure,
-    supervision::reservation::{Purpose, Reservation},
-};
+use crate::{Transaction, TransactionManager, effects::DeferredChange};
 
 /// A commit in one log entry lands at its partition's clock. That may be this much behind, so that its time is right to 100 ms.
 const TIMESTAMP_AGE_MAX: Duration = Duration::from_millis(80);
-
-/// Why a transaction did not commit.
-#[derive(Debug)]
-pub(crate) enum CommitError {
-    /// The transaction was refused before the commit began.
-    Refused(Failure),
-    Cluster(ClusterError),
-}
-
-impl From<Failure> for CommitError {
-    fn from(failure: Failure) -> Self {
-        Self::Refused(failure)
-    }
-}
-
-impl From<ClusterError> for CommitError {
-    fn from(error: ClusterError) -> Self {
-        Self::Cluster(error)
-    }
-}
-
-impl From<CommitError> for Failure {
-    fn from(error: CommitError) -> Self {
-        match error {
-            CommitError::Refused(failure) => failure,
-            CommitError::Cluster(error) => failure(error),
-        }
-    }
-}
-
-impl From<CommitError> for Error {
-    fn from(error: CommitError) -> Self {
-        Failure::from(error).into()
-    }
-}
-
-impl From<CommitError> for ClusterError {
-    fn from(error: CommitError) -> Self {
-        match error {
-            CommitError::Refused(failure) => of_statement(failure.code, &failure.message),
-            CommitError::Cluster(error) => error,
-        }
-    }
-}
-
-/// A write set that is checked and encoded.
-struct Prepared {
-    writes: BTreeMap<PartitionId, Vec<Write>>,
-    terms: CommitHeader,
-    _memory: Reservation,
-}
 
 impl Transaction {
     /// Commits all writes, or none.
@@ -88,6 +32,7 @@ impl Transaction {
         let prepared = activity.within(pin!(self.prepare())).await?;
         let deferred = self.take_deferred();
         if prepared.is_none() && deferred.is_empty() {
+            activity.contention.release();
             return Ok(());
         }
         // Counted before the commit is past aborting, so that a drain either aborts it or waits for it.
@@ -100,7 +45,7 @@ impl Transaction {
             activity.reopen();
         }
         committed?;
-        manager.await_projection(writes).await;
+        manager.await_catch_up(writes).await;
         Ok(())
     }
 
@@ -112,39 +57,29 @@ impl Transaction {
 
     async fn commit_prepared(
         self,
-        prepared: Option<Prepared>,
+        prepared: Option<PreparedWrites>,
         deferred: &[DeferredChange],
     ) -> Result<(), ClusterError> {
         let (manager, has_writes) = (Arc::clone(&self.manager), prepared.is_some());
         if let Some(prepared) = prepared {
             let user = self.activity.client.login.name();
-            self.commit_writes(prepared.writes, prepared.terms, user).await?;
+            self.commit_writes(prepared.writes, prepared.header, user).await?;
         }
         if deferred.is_empty() { Ok(()) } else { Box::pin(manager.make_deferred(deferred, has_writes)).await }
     }
 
     /// The part of a commit that has no effect yet. `None`: there is nothing to write.
-    async fn prepare(&mut self) -> Result<Option<Prepared>, CommitError> {
-        if let Some(node) = self.write_set.pending_deletes.first() {
-            let message = format!(
-                "Cannot delete node {}, because it still has relationships: delete them before the commit, or use DETACH DELETE",
-                Cid::from_digest(node.0)
-            );
-            return Err(Failure { code: Error::CONSTRAINT, message }.into());
-        }
-        if self.write_set.is_empty() {
+    async fn prepare(&mut self) -> Result<Option<PreparedWrites>, CommitError> {
+        if self.core.write_set().is_empty()
+            || !self.core.finish(self.manager.settings().skips_unchanged_writes()).await?
+        {
             return Ok(None);
         }
         self.lock_for_commit().await?;
-        let catalogue = self.manager.catalogue()?;
-        self.check(&catalogue).await?;
-        let mut memory = Reservation::new(&self.activity, Purpose::Commit);
-        let writes = self.writes(&mut memory).await?;
-        memory.before_use()?;
+        let prepared = self.core.prepare(self.manager.can_stage()).await?;
         self.activity.reauthorize(&self.manager.users);
         self.activity.check()?;
-        let terms = CommitHeader { version: catalogue.version, operations: Vec::new() };
-        Ok(Some(Prepared { writes, terms, _memory: memory }))
+        Ok(Some(prepared))
     }
 
     /// Commits writes that were checked against the constraints.
@@ -170,20 +105,9 @@ impl Transaction {
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
             }
         }
-        // The primary needs one entry fewer, so choose the partition with the most writes.
-        let primary =
-            writes.iter().max_by_key(|(_, writes)| writes.len()).map(|(partition, _)| partition.group());
-        let primary = primary.expect("there is a partition with writes");
         let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
         let changes = if is_of_edges { WriteScope::Edges } else { WriteScope::All };
-        let properties = self.activity.properties_read();
-        let plan = Plan {
-            attempt: self.attempt,
-            from: self.timestamp,
-            primary,
-            reads: PartitionId::of_group(primary).and_then(|primary| self.reads.within(primary, &properties)),
-            writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
-        };
+        let CommitPlan { plan, reads, properties } = self.core.plan(writes, &terms).await?;
         let mut committer = Committer::default();
         if self.manager.has_commit_ids() {
             let is_one_entry = plan.writes.len() == 1 && (plan.reads.is_some() || self.manager.is_alone());
@@ -195,16 +119,14 @@ impl Transaction {
             };
             committer = Committer { user, known, is_batch: terms.operations.len() > 1 };
         }
-        if let Some(timestamp) = self.commit_on_single_node(&plan, &terms, &committer, changes).await? {
+        if let Some(timestamp) =
+            self.commit_on_single_node(&plan, &reads, &terms, &committer, changes).await?
+        {
             self.on_committed(timestamp);
             return Ok(());
         }
-        self.make_deferred_reads().await?;
-        let (manager, empty) =
-            (Arc::clone(&self.manager), Reads::new(&self.activity.pool, 0, FeatureLevel::CURRENT));
-        let reads = Arc::new(std::mem::replace(&mut self.reads, empty));
         let commit = TwoPhaseCommit {
-            manager,
+            manager: Arc::clone(&self.manager),
             activity: Arc::downgrade(&self.activity),
             terms,
             committer,
@@ -212,12 +134,12 @@ impl Transaction {
             reads: Arc::clone(&reads),
             properties,
         };
-        let timestamp = commit.run(plan, can_stage).await.inspect_err(|error| {
-            if error.code() == ErrorCode::Conflict {
-                self.report_conflict(&reads);
-            }
-        })?;
-        self.on_committed(timestamp);
+        let committed = commit.run(plan, can_stage).await;
+        self.report_commit(
+            &reads,
+            committed.as_ref().is_err_and(|error| error.code() == ErrorCode::Conflict),
+        );
+        self.on_committed(committed?);
         Ok(())
     }
 

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kotoba_consensus::{placement::PartitionId, raft::PeerId};
-use kotoba_graph::commit::Preamble;
 use kotoba_graph::{
     GraphError, RequestId,
+    commit::Preamble,
     transaction::{Entry, entry_bytes, parse_answer},
 };
+use kotoba_isolation::memory::LARGE_ENCODED_BYTES;
 use kotoba_node::{
     handle::{Applied, AppliedOutcome},
     peers::ForwardResponder,
@@ -24,7 +25,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{TransactionManager, backoff, supervision::reservation::LARGE_ENCODED_BYTES};
+use crate::{TransactionManager, backoff};
 
 /// How long to wait for one response.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);

@@ -4,6 +4,7 @@ use kotoba_graph::{
     guard::CommitHeader,
     transaction::{Seen, Write, staging},
 };
+use kotoba_isolation::read_set::Reads;
 use kotoba_node::{
     handle::{Applied, AppliedOutcome, RequestError},
     probe::{self, Event, Step},
@@ -21,13 +22,14 @@ impl Transaction {
     pub(crate) async fn commit_on_single_node(
         &self,
         plan: &Plan<Write, Seen>,
+        reads: &Reads,
         terms: &CommitHeader,
         committer: &Committer,
         changes: WriteScope,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let (manager, handle) = (&self.manager, &self.manager.router.handle);
         let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && manager.is_alone();
-        let Some(since) = self.since.filter(|_| is_fit) else { return Ok(None) };
+        let Some(since) = self.core.snapshot().append_counts().filter(|_| is_fit) else { return Ok(None) };
         let writes = &plan.writes[&plan.primary];
         if manager.can_stage()
             && writes.len() > 1
@@ -37,7 +39,7 @@ impl Transaction {
         }
         let single_node = SingleNodeCommit {
             since,
-            reads: self.reads.keys.reach(),
+            reads: reads.reach(),
             deletes_node: writes.iter().any(Write::deletes_node),
         };
         if !single_node.holds(*handle.shared.append_counts()) {
@@ -47,7 +49,7 @@ impl Transaction {
         let turn = manager.turn(until).await?;
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
-        let read = self.reads.keys.partitions().collect();
+        let read = reads.partitions().collect();
         let entry = committer.before(terms.before(entry));
         probe::trace(Event::Proposed { attempt: plan.attempt, entry: &entry });
         let entering = Step::OnePhaseCommit

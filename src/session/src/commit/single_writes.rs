@@ -13,6 +13,11 @@ use kotoba_graph::{
     guard::{CommitHeader, Deferred, DeferredEdge},
     transaction::{RowKey, Write, staging},
 };
+use kotoba_isolation::{
+    constraints::violation::{Subject, unique},
+    errors::conflict,
+    values,
+};
 use kotoba_node::routing::hooks::{Reply, TransactionHook};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -21,11 +26,7 @@ use kotoba_rpc::{
 };
 use tokio::sync::mpsc;
 
-use crate::{
-    Transaction, TransactionManager, conflict,
-    schema::violation::{Subject, unique},
-    statement::values,
-};
+use crate::{Transaction, TransactionManager};
 
 /// Operations of one transaction, at most.
 const OPERATIONS_MAX: usize = 256;
@@ -153,7 +154,7 @@ impl TransactionManager {
     ) -> Result<(), ClusterError> {
         batch.retain(|waiting| !waiting.reply.is_closed());
         let mut transaction = self.begin().await?;
-        transaction.expect_writes();
+        transaction.core.expect_writes();
         let catalogue = self.catalogue()?;
         let refusals = transaction.refusals(&catalogue, batch).await?;
         let (mut writes, mut operations) = (Vec::new(), Vec::new());
@@ -175,7 +176,6 @@ impl TransactionManager {
         if writes.is_empty() {
             return Ok(());
         }
-        transaction.make_deferred_reads().await?;
         let terms = CommitHeader { version: catalogue.version, operations };
         transaction.commit_writes(BTreeMap::from([(partition, writes)]), terms, user.to_owned()).await
     }
@@ -211,6 +211,7 @@ impl Transaction {
         if !edges.is_empty() {
             // The retry of an edge that has lost an endpoint reports that.
             let ends = self
+                .core
                 .nodes_named(&Vec::from_iter(edges.iter().flat_map(|edge| [edge.start, edge.end])))
                 .await?;
             for (place, _) in of_edges.iter().zip(ends.chunks(2)).filter(|(_, ends)| ends.contains(&None)) {
@@ -220,10 +221,10 @@ impl Transaction {
         for rule in catalogue.constraints() {
             let (constraint, mut taken) = (rule.index(), BTreeSet::new());
             let (places, breaches, subjects): (_, _, Vec<_>) = if rule.is_of_relationships {
-                let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
+                let breaches = Box::pin(self.core.edge_breaches(&constraint, &edges)).await?;
                 (&of_edges, breaches, edges.iter().map(|edge| Subject::Edge(edge)).collect())
             } else {
-                let breaches = self.breaches(&constraint, &nodes).await?;
+                let breaches = self.core.breaches(&constraint, &nodes).await?;
                 (&of_nodes, breaches, nodes.iter().map(|node| Subject::Node(node)).collect())
             };
             for ((place, breach), subject) in places.iter().zip(breaches).zip(subjects) {

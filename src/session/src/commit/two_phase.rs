@@ -15,6 +15,12 @@ use kotoba_graph::{
     guard::CommitHeader,
     transaction::{Seen, Write, staging},
 };
+use kotoba_isolation::{
+    errors::conflict,
+    memory::LARGE_ENCODED_BYTES,
+    read_set::{Reads, validation::Validator},
+    reader::partition_of,
+};
 use kotoba_node::{
     probe::{self, Event, Step},
     writes::Turn,
@@ -30,12 +36,7 @@ use super::{
     cleanup_schedule::Commit,
     proposal::{Committer, in_session},
 };
-use crate::{
-    TransactionManager, conflict,
-    locks::resolver::{lock_timeout, partition_of},
-    read::read_set::{ReadValidation, Reads},
-    supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
-};
+use crate::{TransactionManager, locks::resolver::lock_timeout, supervision::activity::Activity};
 
 /// A commit that writes more bytes or has read more entities renews its locks. A small one is quick unless a partition is
 /// unavailable, and should then give way.
@@ -130,12 +131,9 @@ impl TwoPhaseCommit {
                     }
                     Output::Validate(at) => {
                         stalled_at = None;
-                        let (reads, properties) = (&*self.reads, &self.properties);
-                        let validation =
-                            ReadValidation { reads, start_ts, properties, committing: Some(attempt) };
                         let on_round = || has_validated_more.store(true, Relaxed);
                         let validating =
-                            Step::Validation.run(primary, validation.holds_at(&self.manager, at, on_round));
+                            Step::Validation.run(primary, self.validate(attempt, start_ts, at, on_round));
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -185,6 +183,18 @@ impl TwoPhaseCommit {
         let is_known = !coordinator.may_be_committed() || error.code().effect() == Effect::Nothing;
         let code = if is_known { ErrorCode::Unavailable } else { ErrorCode::UnknownOutcome };
         answer(Err(ClusterError::new(code, error.what())));
+    }
+
+    async fn validate(
+        &self,
+        attempt: Attempt,
+        start_ts: Timestamp,
+        commit_ts: Timestamp,
+        on_round: impl Fn(),
+    ) -> Result<bool, ClusterError> {
+        let activity = self.manager.internal_activity();
+        let mut reader = Validator::new(&*self.manager, &*activity, commit_ts, Some(attempt));
+        self.reads.validate(start_ts, &self.properties, &mut reader, on_round).await
     }
 
     /// Returns the interval whose next tick an entry waits for.

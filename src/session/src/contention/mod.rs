@@ -2,29 +2,32 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `keys` | the conflict keys of a transaction's write set |
 //! | `service` | the table on the meta group's leader, and the requests that reach it |
 //! | `lease` | takes, renews and releases one transaction's lock |
 //! | `restart` | runs a statement again at a fresh snapshot, once it has the lock |
 
-mod keys;
 mod lease;
 mod restart;
 mod service;
 
-use std::sync::{
-    Arc, Mutex, MutexGuard,
-    atomic::{AtomicU32, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
+use kotoba_isolation::{errors::conflict, read_set::Reads};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Footprint};
 
 use self::lease::Lease;
 pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
-use super::{
-    Transaction, TransactionManager, conflict, read::read_set::Reads, supervision::activity::Activity,
-};
+use super::{Transaction, TransactionManager, supervision::activity::Activity};
+
+/// A transaction that loses a conflict after this long would probably lose the next one too.
+const LONG_TRANSACTION: Duration = Duration::from_millis(250);
 
 /// The contention state of a client's transaction, across its retries.
 #[derive(Debug, Default)]
@@ -88,13 +91,23 @@ impl Transaction {
     /// A conflict, if the server can repeat the transaction and has waited for a writer of what it read.
     pub(super) async fn lock_for_commit(&mut self) -> Result<(), ClusterError> {
         let Some(footprint) = self.hot_footprint() else { return Ok(()) };
-        let is_stale = Box::pin(self.manager.lock(&self.activity, self.attempt, footprint, false)).await;
-        if is_stale && self.is_autocommit() { Err(conflict()) } else { Ok(()) }
+        let is_stale =
+            Box::pin(self.manager.lock(&self.activity, self.core.attempt(), footprint, false)).await;
+        if is_stale && self.core.is_autocommit() { Err(conflict()) } else { Ok(()) }
     }
 
-    /// Reports a lost conflict, which makes the transaction's keys hot.
-    pub(super) fn report_conflict(&self, reads: &Reads) {
-        self.report_conflict_with(|| self.footprint(reads));
+    /// Reports how a commit has ended. A lost conflict makes the transaction's keys hot.
+    pub(super) fn report_commit(&self, reads: &Reads, has_conflict: bool) {
+        let rate = &self.manager.locks.residual_conflicts;
+        if reads.has_residual_predicates() {
+            rate.on_commit(has_conflict);
+        }
+        if has_conflict {
+            let may_starve = rate.is_high()
+                || self.began.elapsed() >= LONG_TRANSACTION
+                || self.activity.conflicts.load(Relaxed) > 1;
+            self.report_conflict_with(|| self.core.footprint(Some(reads), |_| may_starve));
+        }
     }
 
     fn report_conflict_with(&self, footprint: impl FnOnce() -> Footprint) {
@@ -103,8 +116,8 @@ impl Transaction {
             return;
         }
         let footprint = footprint();
-        self.activity.contention.state().lost = Some((self.attempt, footprint.clone()));
-        let has_several_statements = !self.is_autocommit() && self.statements > 1;
+        self.activity.contention.state().lost = Some((self.core.attempt(), footprint.clone()));
+        let has_several_statements = !self.core.is_autocommit() && self.core.statements() > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
         let manager = Arc::clone(&self.manager);
         kotoba_runtime::spawn(async move { manager.send_lock_request(report).await });
@@ -112,27 +125,7 @@ impl Transaction {
 
     /// The footprint to lock, if the transaction has no lock and has touched a hot key.
     fn hot_footprint(&self) -> Option<Footprint> {
-        let hot = self.manager.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?;
-        let writes_hot_key =
-            keys::writes(&self.write_set).any(|(keys, _)| keys.iter().any(|key| hot.0.contains_key(key)));
-        if !writes_hot_key
-            && (self.is_autocommit() || !hot.0.values().any(|is_read_for_update| *is_read_for_update))
-        {
-            return None;
-        }
-        let mut footprint = self.footprint(&self.reads);
-        let reads_hot_key =
-            !writes_hot_key && footprint.read_for_update(|key| hot.0.get(&key) == Some(&true));
-        (writes_hot_key || reads_hot_key).then_some(footprint)
-    }
-
-    fn footprint(&self, reads: &Reads) -> Footprint {
-        let mut footprint = Footprint::default();
-        reads.keys.predicates().for_each(|predicate| footprint.read(predicate.to_vec()));
-        for (keys, predecessor) in keys::writes(&self.write_set) {
-            footprint.write(&keys);
-            predecessor.into_iter().for_each(|predicate| footprint.read(predicate));
-        }
-        footprint
+        self.core
+            .hot_footprint(&*self.manager.locks.hot_keys().filter(|_| !self.activity.contention.has_lock())?)
     }
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use kotoba_consensus::raft::GroupId;
+use kotoba_isolation::footprint::ConflictRate;
 use kotoba_node::routing::Route;
 use kotoba_txn::{Attempt, Footprint, HotKeys, LockStatus, LockTable};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,7 @@ pub(crate) struct LockService {
     released: Notify,
     /// As of the latest timestamp that this node got. `None` if there are none, which is usual.
     hot: Mutex<Option<Arc<HotKeys>>>,
+    pub(super) residual_conflicts: ConflictRate,
 }
 
 impl Default for LockService {
@@ -53,6 +55,7 @@ impl Default for LockService {
             epoch: Instant::now(),
             released: Notify::new(),
             hot: Mutex::default(),
+            residual_conflicts: ConflictRate::default(),
         }
     }
 }

@@ -19,6 +19,11 @@ use kotoba_graph::{
     mvcc::{Found, HistoryQuery, Identity, ReadOp},
     transaction::RowKey,
 };
+use kotoba_isolation::{
+    errors::cluster_error,
+    memory::Reservation,
+    reader::{NAMED_MAX, PartitionRead},
+};
 use kotoba_query::{Error, Failure, Map, Statement, Value, excerpt};
 use kotoba_rpc::error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME};
 use kotoba_runtime::Step;
@@ -30,13 +35,9 @@ use super::{
     refusal,
 };
 use crate::{
-    Scope, Transaction, TransactionManager,
-    read::requests::{NAMED_MAX, PartitionRead},
+    Transaction, TransactionManager,
     statement::{autocommit::context, options::BeginOptions, results::Buffer},
-    supervision::{
-        activity::Activity,
-        reservation::{Reservation, cluster_error},
-    },
+    supervision::activity::Activity,
 };
 
 /// Entities that one log entry erases.
@@ -118,10 +119,10 @@ impl TransactionManager {
     ) -> Result<Buffer, Error> {
         activity.checkpoint(Step::Irreversible)?;
         let (mut transaction, context) = (self.begin_on(activity, terms, None).await?, context(activity)?);
-        transaction.scope = Scope::Autocommit;
-        transaction.only_reads();
-        transaction.attach_projection(statement).await?;
-        transaction.effects().erasure = Some(Erasure::new(transaction.page_memory()));
+        transaction.core.set_autocommit(true);
+        transaction.core.only_reads();
+        transaction.begin_statement(statement).await?;
+        transaction.effects().erasure = Some(Erasure::new(transaction.core.page_memory()));
         let run = async |transaction: Transaction| {
             let cursor = statement.run(transaction, parameters.clone(), context.clone()).await?;
             Buffer::fill(cursor, activity).await
@@ -209,8 +210,9 @@ impl TransactionManager {
         if keeps_current {
             // An edge that has lost an endpoint has no current version to keep.
             let named = edges.iter().map(|edge| (edge.identity, edge.edge.as_ref().map(|ends| ends.source)));
-            let live =
-                BTreeSet::from_iter(reader.edges(named.collect()).await?.iter().map(|edge| edge.identity));
+            let live = BTreeSet::from_iter(
+                reader.core.edges(named.collect()).await?.iter().map(|edge| edge.identity),
+            );
             let (kept, lost): (Vec<_>, _) =
                 edges.into_iter().partition(|edge| edge.deleted || live.contains(&edge.identity));
             self.erase_found(activity, &lost, false).await?;
@@ -257,13 +259,19 @@ impl TransactionManager {
         let until = self.large_step_deadline();
         while Instant::now() < until {
             let mut reader = self.fresh_reader(activity).await?;
-            let entry =
-                HistoryEntry::Erase { after: reader.timestamp, places: places.to_vec(), keeps_current };
+            let entry = HistoryEntry::Erase {
+                after: reader.core.timestamp(),
+                places: places.to_vec(),
+                keeps_current,
+            };
             if self.propose_history(partition, &entry).await? == Outcome::Done {
                 return Ok(());
             }
             // This read waits for all locks in the partition.
-            reader.ask(vec![PartitionRead::new(partition, ReadOp::History(HistoryQuery::Earliest))]).await?;
+            reader
+                .core
+                .ask(vec![PartitionRead::new(partition, ReadOp::History(HistoryQuery::Earliest))])
+                .await?;
         }
         let what = "the erasure is incomplete: transactions keep locking one of the entities";
         Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
@@ -280,9 +288,9 @@ impl Transaction {
         let outside = || {
             refusal("db.erase cannot be rolled back: run it as a statement of its own, outside a transaction")
         };
-        let is_unrehearsed = mutant!(M386) && self.is_autocommit() && self.effects().erasure.is_none();
+        let is_unrehearsed = mutant!(M386) && self.core.is_autocommit() && self.effects().erasure.is_none();
         if is_unrehearsed {
-            self.effects().erasure = Some(Erasure::new(self.page_memory()));
+            self.effects().erasure = Some(Erasure::new(self.core.page_memory()));
         }
         let mut erasure = self.effects().erasure.take().ok_or_else(outside)?;
         let manager = Arc::clone(&self.manager);
@@ -338,8 +346,9 @@ impl Transaction {
     /// Nodes of different kinds may share a key, so it must name only one.
     async fn node_with_key(&mut self, key: &str) -> Result<Option<Identity>, ClusterError> {
         self.manager.await_level(FeatureLevel::COMMIT_IDS, self.manager.deadline()).await?;
-        let found =
-            self.read_to_end(self.everywhere(ReadOp::History(HistoryQuery::Keyed(key.to_owned())))).await?;
+        let found = self
+            .read_to_end(self.core.everywhere(ReadOp::History(HistoryQuery::Keyed(key.to_owned()))))
+            .await?;
         let nodes = BTreeSet::from_iter(found.iter().map(|node| node.identity));
         if nodes.len() > 1 {
             let (count, key, nodes) = (nodes.len(), excerpt(key), listed(&nodes));
@@ -355,7 +364,7 @@ impl Transaction {
         &mut self,
         entities: &[Identity],
     ) -> Result<(Vec<Found>, Vec<Found>), ClusterError> {
-        let reads = [ReadOp::Nodes, ReadOp::Edges].map(|read| self.everywhere(read(entities.to_vec())));
+        let reads = [ReadOp::Nodes, ReadOp::Edges].map(|read| self.core.everywhere(read(entities.to_vec())));
         Ok(self.read_to_end(reads.concat()).await?.into_iter().partition(|entity| entity.edge.is_none()))
     }
 
@@ -364,12 +373,13 @@ impl Transaction {
         let nodes = BTreeSet::from_iter(nodes.iter().map(|node| node.identity));
         if self.manager.has_commit_ids() && !nodes.is_empty() {
             let query = HistoryQuery::EndedEdges(nodes.into_iter().map(|node| (node, u64::MAX)).collect());
-            return self.read_to_end(self.everywhere(ReadOp::History(query))).await;
+            return self.read_to_end(self.core.everywhere(ReadOp::History(query))).await;
         }
         let mut edges = Vec::new();
         for nodes in Vec::from_iter(nodes).chunks(NODES_AT_ONCE) {
-            let reads =
-                nodes.iter().flat_map(|node| self.everywhere(ReadOp::History(HistoryQuery::Edges(*node))));
+            let reads = nodes
+                .iter()
+                .flat_map(|node| self.core.everywhere(ReadOp::History(HistoryQuery::Edges(*node))));
             edges.extend(self.read_to_end(reads.collect()).await?);
         }
         Ok(edges)

@@ -9,21 +9,19 @@ use kotoba_graph::{
     history::{ChangeEvent, ChangeFeed, FeedPosition},
     mvcc::{Found, HistoryQuery, ReadOp, VersionChange},
 };
+use kotoba_isolation::{
+    Locality, ReadSnapshot,
+    errors::cluster_error,
+    memory::Reservation,
+    reader::{PartitionRead, partition_of},
+    values,
+};
 use kotoba_query::{Map, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use super::point_in_time::{self, PointInTime};
-use crate::{
-    Transaction, TransactionManager,
-    locks::resolver::partition_of,
-    read::requests::PartitionRead,
-    statement::values,
-    supervision::{
-        activity::Activity,
-        reservation::{Reservation, cluster_error},
-    },
-};
+use crate::{Transaction, TransactionManager, supervision::activity::Activity};
 
 /// Events of one page, and about the bytes of their blocks.
 const PAGE_EVENTS: usize = 1000;
@@ -55,7 +53,8 @@ impl TransactionManager {
             self.await_history().await?;
             let mut reader =
                 self.reader_at(&self.internal_activity(), self.allocate_timestamp(self.deadline()).await?);
-            let responses = reader.ask(reader.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
+            let responses =
+                reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             let earliest =
                 responses.iter().filter_map(|response| HistoryQuery::earliest(response.resume.as_deref()?));
             // Collection may reach the horizon at any moment.
@@ -70,14 +69,16 @@ impl TransactionManager {
         from: FeedPosition,
         end: Timestamp,
     ) -> FeedReader {
-        let (mut reader, mut changed) = (self.reader_at(activity, end), Vec::new());
+        let (mut admitted, mut changed) = Default::default();
         if from.timestamp < end {
             let admission = self.admit_any_round(end, from.timestamp).await;
-            (reader.admitted, changed) = (admission.admitted, admission.changed);
+            (admitted, changed) = (admission.admitted, admission.changed);
         }
+        let reader =
+            self.reader(activity, ReadSnapshot::admitted(end, admitted, Locality::Distributed).historical());
         FeedReader {
             feed: ChangeFeed::new(from, changed),
-            memory: reader.page_memory(),
+            memory: reader.core.page_memory(),
             reader,
             position: from,
         }
@@ -102,7 +103,7 @@ impl TransactionManager {
 impl FeedReader {
     /// Charges what a consumer makes of the events.
     pub fn reserve(&self, bytes: usize) -> Result<Reservation, ClusterError> {
-        let mut memory = self.reader.page_memory();
+        let mut memory = self.reader.core.page_memory();
         memory.add(bytes).map(|()| memory).map_err(cluster_error)
     }
 
@@ -125,13 +126,13 @@ impl FeedReader {
                     let read = PartitionRead::new(partition_of(request.partition)?, request.question.clone());
                     reads.push(PartitionRead { after: request.after.clone(), limit: request.limit, ..read });
                 }
-                for (request, response) in requests.into_iter().zip(self.reader.ask(reads).await?) {
+                for (request, response) in requests.into_iter().zip(self.reader.core.ask(reads).await?) {
                     self.feed.on_response(request, response)?;
                 }
-                self.memory = self.reader.page_memory();
+                self.memory = self.reader.core.page_memory();
                 self.memory.add(bytes + self.feed.buffered_bytes()).map_err(cluster_error)?;
             }
-            let end = FeedPosition::at(self.reader.timestamp);
+            let end = FeedPosition::at(self.reader.core.timestamp());
             self.position = events.last().map_or(self.position.max(end), |event| event.position);
             Ok(events)
         })

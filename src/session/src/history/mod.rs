@@ -33,13 +33,11 @@ use kotoba_graph::{
     history::HistoryEntry,
     mvcc::{Found, HistoryQuery, Identity, ReadOp},
 };
+use kotoba_isolation::reader::{NAMED_MAX, PartitionRead};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, Timestamp, WriteScope};
 
-use crate::{
-    Transaction, TransactionManager,
-    read::requests::{NAMED_MAX, PartitionRead},
-};
+use crate::{Transaction, TransactionManager};
 
 pub(super) fn refusal(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::Statement, what)
@@ -72,9 +70,9 @@ impl TransactionManager {
 impl Transaction {
     /// The results of all pages of some reads.
     async fn read_to_end(&mut self, mut requests: Vec<PartitionRead>) -> Result<Vec<Found>, ClusterError> {
-        let (mut found, mut memory) = (Vec::new(), self.page_memory());
+        let (mut found, mut memory) = (Vec::new(), self.core.page_memory());
         while !requests.is_empty() {
-            let responses = self.ask(requests.clone()).await?;
+            let responses = self.core.ask(requests.clone()).await?;
             memory.add_answers(&responses)?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
                 found.extend(response.found);
@@ -110,7 +108,9 @@ impl Transaction {
             )
         };
         let mut found = Vec::new();
-        for ((_, chunk), response) in chunks.iter().zip(self.ask(chunks.iter().map(read).collect()).await?) {
+        for ((_, chunk), response) in
+            chunks.iter().zip(self.core.ask(chunks.iter().map(read).collect()).await?)
+        {
             found.extend(
                 response
                     .found
@@ -142,10 +142,7 @@ impl Transaction {
 
     /// Makes every later write a conflict.
     fn record_all_changes(&mut self) {
-        if !self.is_read_only() {
-            let partitions = self.manager.partitions().map(PartitionId::group);
-            self.reads.keys.add(partitions, &ReadOp::History(HistoryQuery::Earliest));
-        }
+        self.core.record(self.manager.partitions(), &ReadOp::History(HistoryQuery::Earliest));
     }
 
     /// Tells the client if the snapshot at a timestamp may have lost entities.

@@ -9,15 +9,16 @@ use kotoba_graph::{
     history::{ChangeEvent, FeedPosition},
     mvcc::{Edge, Ends, Found, Identity, ReadOp, ReadResponse},
 };
+use kotoba_isolation::{
+    errors::cluster_error,
+    memory::Reservation,
+    reader::{NAMED_MAX, PartitionRead},
+};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::refusal;
-use crate::{
-    Transaction,
-    read::requests::{NAMED_MAX, PartitionRead},
-    supervision::reservation::{Reservation, cluster_error},
-};
+use crate::Transaction;
 
 /// The memory of an entity while it is planned, with its row and without its block.
 const ENTITY_BYTES: usize = 512;
@@ -112,7 +113,7 @@ impl Transaction {
     /// Also if a range of one timestamp has several commits: its user has most likely meant one of them.
     pub(super) async fn net_changes(&self, selection: &Selection) -> Result<NetChanges, ClusterError> {
         let (entities, ended) = Default::default();
-        let mut changes = NetChanges { entities, has_unnamed: false, ended, memory: self.page_memory() };
+        let mut changes = NetChanges { entities, has_unnamed: false, ended, memory: self.core.page_memory() };
         let (range, mut commits, mut has_others) = (selection.range(), BTreeMap::new(), false);
         self.each_change(range.clone(), &mut |event| {
             match (selection, event.change.commit().zip(event.change.authorship.as_ref())) {
@@ -199,7 +200,7 @@ impl Transaction {
                     .push(*node);
             }
             let ends = |nodes| Ends { nodes, labels: Vec::new() };
-            let mut reads = self.everywhere(ReadOp::In(ends(nodes.to_vec())));
+            let mut reads = self.core.everywhere(ReadOp::In(ends(nodes.to_vec())));
             reads.extend(
                 by_partition
                     .into_iter()
@@ -207,7 +208,9 @@ impl Transaction {
             );
             let found = self.read_to_end(reads).await?;
             edges.extend(
-                self.with_living_targets(vec![ReadResponse { found, ..ReadResponse::default() }]).await?,
+                self.core
+                    .with_living_targets(vec![ReadResponse { found, ..ReadResponse::default() }])
+                    .await?,
             );
         }
         Ok(edges)

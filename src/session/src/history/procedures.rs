@@ -9,6 +9,7 @@ use kotoba_graph::{
     history::{FeedPosition, Hold, Retention},
     mvcc::{HistoryQuery, Identity, ReadOp},
 };
+use kotoba_isolation::reader::PartitionRead;
 use kotoba_query::{self as query, GraphProcedure, Map, Page, Value, excerpt, show};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
@@ -21,7 +22,7 @@ use super::{
     point_in_time::{self, PointInTime, integer},
     refusal,
 };
-use crate::{Transaction, effects::DeferredChange, read::requests::PartitionRead};
+use crate::{Transaction, effects::DeferredChange};
 
 /// Versions in a page of `db.history`.
 const VERSIONS_PER_PAGE: u32 = 1000;
@@ -58,10 +59,10 @@ impl Transaction {
             GraphProcedure::Versions => return self.versions(identity(&arguments[0])?, after).await,
             GraphProcedure::Changes => return self.changes(arguments, after).await,
             GraphProcedure::Timestamp => {
-                self.is_pinned = true;
+                self.core.observe_timestamp();
                 vec![vec![
-                    integer(self.timestamp),
-                    point_in_time::time_of(self.timestamp, &*manager.anchors().await),
+                    integer(self.core.timestamp()),
+                    point_in_time::time_of(self.core.timestamp(), &*manager.anchors().await),
                 ]]
             }
             GraphProcedure::Revert => {
@@ -104,7 +105,7 @@ impl Transaction {
             let start = manager.snapshot_at(manager.point_in_time(&arguments[0])?).await?;
             let end = match &arguments[1] {
                 // A retry must not undo what was committed since the first attempt.
-                Value::Null => *self.activity.present.get_or_init(|| self.timestamp),
+                Value::Null => *self.activity.present.get_or_init(|| self.core.timestamp()),
                 end => self.end_of_range(end).await?,
             };
             return Ok((Selection::Range(start..end), &arguments[2]));
@@ -112,7 +113,7 @@ impl Transaction {
         let commit: CommitId =
             text.parse().map_err(|()| refusal(format!("{:?} is no commit of db.changes", excerpt(text))))?;
         manager.snapshot_at(PointInTime::Position(FeedPosition::at(commit.timestamp))).await?;
-        if commit.timestamp >= self.timestamp {
+        if commit.timestamp >= self.core.timestamp() {
             return Err(refusal(format!(
                 "{commit} is later than this transaction's snapshot: begin a new one"
             )));
@@ -129,9 +130,9 @@ impl Transaction {
     /// A point in time, or for null the transaction's snapshot. Nothing later is visible.
     async fn end_of_range(&self, value: &Value) -> Result<Timestamp, ClusterError> {
         if *value == Value::Null {
-            return Ok(self.timestamp);
+            return Ok(self.core.timestamp());
         }
-        Ok(self.manager.snapshot_at(self.manager.point_in_time(value)?).await?.min(self.timestamp))
+        Ok(self.manager.snapshot_at(self.manager.point_in_time(value)?).await?.min(self.core.timestamp()))
     }
 
     async fn versions(
@@ -139,15 +140,13 @@ impl Transaction {
         identity: Identity,
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
-        if after.is_none() && !self.is_read_only() {
+        if after.is_none() && !self.core.is_read_only() {
             // A later version of the entity is a conflict.
-            self.reads.keys.add(
-                [self.manager.partition_of_node(&Cid::from_digest(identity)).group()],
+            self.core.record(
+                [self.manager.partition_of_node(&Cid::from_digest(identity))],
                 &ReadOp::Nodes(vec![identity]),
             );
-            self.reads
-                .keys
-                .add(self.manager.partitions().map(PartitionId::group), &ReadOp::Edges(vec![identity]));
+            self.core.record(self.manager.partitions(), &ReadOp::Edges(vec![identity]));
         }
         let resume = after.and_then(|after| postcard::from_bytes::<VersionsResume>(after).ok());
         let question = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
@@ -163,9 +162,9 @@ impl Transaction {
         // An edge may be in any partition.
         let others =
             Vec::from_iter(self.manager.partitions().filter(|other| *other != likeliest && resume.is_none()));
-        let mut reader = self.manager.reader_at(&self.activity, self.timestamp);
+        let mut reader = self.manager.reader_at(&self.activity, self.core.timestamp());
         for partitions in [vec![likeliest], others] {
-            let responses = reader.ask(partitions.iter().copied().map(read).collect()).await?;
+            let responses = reader.core.ask(partitions.iter().copied().map(read).collect()).await?;
             let mut responses = partitions.into_iter().zip(responses);
             let Some((partition, response)) = responses.find(|(_, response)| !response.found.is_empty())
             else {
@@ -227,7 +226,7 @@ impl Transaction {
         let events = feed.next_page().await?;
         if events.is_empty() {
             // The statement has seen that nothing else has happened up to its snapshot.
-            if end == self.timestamp {
+            if end == self.core.timestamp() {
                 self.record_all_changes();
             }
             return Ok(Page { items: Vec::new(), resume: None });
@@ -264,7 +263,7 @@ impl Transaction {
         let point =
             (arguments[2] != Value::Null).then(|| manager.point_in_time(&arguments[2])).transpose()?;
         let timestamp = manager
-            .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.timestamp))))
+            .snapshot_at(point.unwrap_or(PointInTime::Position(FeedPosition::at(self.core.timestamp()))))
             .await?;
         Ok(DeferredChange::Hold(
             name,

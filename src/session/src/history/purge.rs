@@ -13,12 +13,13 @@ use kotoba_graph::{
     history::{HistoryEntry, Purge},
     mvcc::ReadOp,
 };
+use kotoba_isolation::reader::PartitionRead;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::retention::{ADVANCES_PER_PERIOD, tick, unless_stopped};
-use crate::{TransactionManager, read::requests::PartitionRead};
+use crate::TransactionManager;
 
 /// The age of a fence. A node that writes knows a later timestamp by then, so that hardly any edge is refused.
 const FENCE_AGE: Duration = Duration::from_millis(1200);
@@ -100,10 +101,10 @@ impl TransactionManager {
         };
         let (mut requests, mut is_done) = (Vec::from_iter(self.partitions().map(read)), true);
         while !requests.is_empty() {
-            let responses = reader.ask(requests.clone()).await?;
+            let responses = reader.core.ask(requests.clone()).await?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
                 if !response.found.is_empty() && !mutant!(M393) {
-                    let entry = purge.edges_entry(&response.found, reader.timestamp);
+                    let entry = purge.edges_entry(&response.found, reader.core.timestamp());
                     is_done &= self.propose_history(request.partition, &entry).await? == Outcome::Done;
                 }
                 requests

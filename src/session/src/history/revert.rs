@@ -12,6 +12,7 @@ use kotoba_graph::{
     mvcc::{Edge, Ends, Found, IdQuery, Identity, ReadOp},
     numeric_id,
 };
+use kotoba_isolation::{ReadSnapshot, values};
 use kotoba_query::{Monitor as _, NodeId, Relationship, RelationshipId, Value};
 use kotoba_rpc::error::ClusterError;
 
@@ -20,7 +21,7 @@ use super::{
     net_changes::{Contents, NetChange, Selection},
     refusal,
 };
-use crate::{Access, Transaction, random_bytes, statement::values};
+use crate::{Transaction, random_bytes};
 
 /// Entities that are compared at a time, and that a refusal names.
 const ENTITIES_AT_ONCE: usize = 4096;
@@ -85,7 +86,7 @@ impl Transaction {
                 range.start, range.end
             )));
         }
-        if !self.write_set.is_empty() {
+        if !self.core.write_set().is_empty() {
             return Err(refusal("db.revert must be the first write of its transaction"));
         }
         let changes = self.net_changes(selection).await?;
@@ -101,11 +102,11 @@ impl Transaction {
         if !is_dry_run {
             return Revert::new(self, after_unnamed).run(&changes.entities).await;
         }
-        let mut scratch =
-            Transaction { access: Access::Writing, ..self.manager.at(&self.activity, self.timestamp, None) };
+        let mut scratch = self.manager.at(&self.activity, ReadSnapshot::at(self.core.timestamp()), None);
+        scratch.core.expect_writes();
         let rows = Revert::new(&mut scratch, after_unnamed).run(&changes.entities).await?;
         self.record_all_changes();
-        scratch.check(&self.manager.catalogue()?).await.map(|()| rows)
+        scratch.core.check(&self.manager.schema()?.constraints).await.map(|()| rows)
     }
 }
 
@@ -116,7 +117,7 @@ fn by_identity(found: Vec<Found>) -> BTreeMap<Identity, Found> {
 impl<'t> Revert<'t> {
     fn new(now: &'t mut Transaction, after_unnamed: Option<Transaction>) -> Self {
         let (reader, (deleted_nodes, conflicts, rows)) =
-            (now.manager.reader_at(&now.activity, now.timestamp), Default::default());
+            (now.manager.reader_at(&now.activity, now.core.timestamp()), Default::default());
         Self { now, reader, after_unnamed, deleted_nodes, conflicts, rows }
     }
 
@@ -131,7 +132,7 @@ impl<'t> Revert<'t> {
         }
         // A later relationship depends on a node that the changes have created.
         for edge in self.now.edges_of(&self.deleted_nodes).await? {
-            if self.now.write_set.edges.get(&edge.identity).is_none_or(|changed| changed.now.is_some()) {
+            if !self.now.core.write_set().has_deleted_edge(&edge.identity) {
                 self.conflicts.insert(edge.identity);
             }
         }
@@ -149,11 +150,12 @@ impl<'t> Revert<'t> {
     }
 
     async fn revert_nodes(&mut self, nodes: &[(&Identity, &NetChange)]) -> Result<(), ClusterError> {
-        let now =
-            by_identity(self.now.read_with_tombstones(nodes.iter().map(|(id, _)| **id).insert_all()).await?);
+        let now = by_identity(
+            self.now.core.read_with_tombstones(nodes.iter().map(|(id, _)| **id).insert_all()).await?,
+        );
         for (id, change) in nodes {
             let (stored, before, write_set) =
-                (now.get(*id), change.before.as_deref(), &mut self.now.write_set);
+                (now.get(*id), change.before.as_deref(), self.now.core.write_set_mut());
             let live = stored.filter(|node| !node.deleted).map(|node| Contents::of(&node.block));
             let action = decide([before.map(Contents::of), change.after, live]);
             stored.inspect(|stored| write_set.rest_on(stored));
@@ -215,26 +217,26 @@ impl<'t> Revert<'t> {
         let members = lineages
             .iter()
             .flat_map(|lineage| lineage.members.iter().map(|id| (*id, Some(lineage.ends.source))));
-        let (now, mut lost) = (by_identity(self.now.edges(members.insert_all()).await?), Vec::new());
+        let (now, mut lost) = (by_identity(self.now.core.edges(members.insert_all()).await?), Vec::new());
         for lineage in lineages {
             let live = lineage.members.iter().find_map(|id| now.get(id));
             let before = lineage.before.map(|(_, block, _)| Contents::of(block));
             let action = decide([before, lineage.after, live.map(|edge| Contents::of(&edge.block))]);
-            live.inspect(|live| self.now.write_set.rest_on(live));
+            live.inspect(|live| self.now.core.write_set_mut().rest_on(live));
             let known = lineage.before.map(|(id, ..)| id).or(live.map(|edge| edge.identity));
             let (known, mut new) =
                 (known.or(lineage.members.first().copied()).expect("a lineage has a member"), None);
             match (action, lineage.before, live) {
                 (Action::Delete, _, Some(live)) => {
-                    self.now.write_set.delete_edge(RelationshipId(live.identity));
+                    self.now.core.write_set_mut().delete_edge(RelationshipId(live.identity));
                 }
                 (Action::Update, Some((_, block, _)), Some(live)) => {
-                    self.now.write_set.set_edge(Arc::unwrap_or_clone(relationship(
+                    self.now.core.write_set_mut().set_edge(Arc::unwrap_or_clone(relationship(
                         live.identity,
                         lineage.ends,
                         block,
                     )?));
-                    self.now.write_set.restore_nulls(live.identity, block);
+                    self.now.core.write_set_mut().restore_nulls(live.identity, block);
                     new = Some(live.identity).filter(|live| *live != known);
                 }
                 (Action::Restore, Some(before), _) => {
@@ -250,7 +252,12 @@ impl<'t> Revert<'t> {
 
     async fn restore_edges(&mut self, lost: &[(&Edge, Incarnation<'_>)]) -> Result<(), ClusterError> {
         let endpoints = lost.iter().flat_map(|(ends, _)| [ends.source, ends.target]).insert_all();
-        self.now.living(endpoints).await?.iter().for_each(|node| self.now.write_set.rest_on(node));
+        self.now
+            .core
+            .living(endpoints)
+            .await?
+            .iter()
+            .for_each(|node| self.now.core.write_set_mut().rest_on(node));
         let named = Vec::from_iter(lost.iter().map(|(ends, (id, ..))| (ends.source, *id)));
         let tombstones = by_identity(self.now.read_edges(&named, ReadOp::Edges).await?);
         let allocated = by_identity(
@@ -262,9 +269,9 @@ impl<'t> Revert<'t> {
             // A concurrent revert may restore it too.
             let partition = self.now.manager.partition_of_node(&Cid::from_digest(ends.source));
             let siblings = Ends { nodes: vec![ends.source], labels: vec![ends.label.clone()] };
-            self.now.reads.keys.add([partition.group()], &ReadOp::Out(siblings));
+            self.now.core.record([partition], &ReadOp::Out(siblings));
             let generations =
-                [ends.source, ends.target].map(|node| self.now.write_set.live_generation(&node));
+                [ends.source, ends.target].map(|node| self.now.core.write_set().live_generation(&node));
             let is_replaced = replacements.get(&(edge.start, edge.end)).is_some_and(|later| {
                 later.iter().any(|later| (&later.kind, &later.properties) == (&edge.kind, &edge.properties))
             });
@@ -275,14 +282,14 @@ impl<'t> Revert<'t> {
             } else if let Some(tombstone) = tombstones.get(id)
                 && generations == [*source_generation, ends.target_generation].map(Some)
             {
-                self.now.write_set.rest_on(tombstone);
-                self.now.write_set.revive_edge(&edge);
-                self.now.write_set.restore_nulls(*id, block);
+                self.now.core.write_set_mut().rest_on(tombstone);
+                self.now.core.write_set_mut().revive_edge(&edge);
+                self.now.core.write_set_mut().restore_nulls(*id, block);
             } else {
                 let lineage = lineage(id, allocated.get(id).and_then(Found::allocated_id));
                 let key = Some(numeric_id::generated_key(lineage, random_bytes()?));
                 let Relationship { kind, start, end, properties, .. } = Arc::unwrap_or_clone(edge);
-                new = Some(self.now.new_edge(kind, [start, end], properties, key).await?.id.0);
+                new = Some(self.now.core.new_edge(kind, [start, end], properties, key).await?.id.0);
             }
             self.note(action, "relationship", *id, new)?;
         }
@@ -297,8 +304,9 @@ impl<'t> Revert<'t> {
     ) -> Result<BTreeMap<(NodeId, NodeId), Vec<Arc<Relationship>>>, ClusterError> {
         let mut later = BTreeMap::<_, Vec<_>>::new();
         let Some(after) = &mut self.after_unnamed else { return Ok(later) };
-        let sources =
-            Vec::from_iter(sources.into_iter().filter(|source| !self.now.write_set.is_revived(source)));
+        let sources = Vec::from_iter(
+            sources.into_iter().filter(|source| !self.now.core.write_set().is_revived(source)),
+        );
         let earlier = by_identity(after.edges_of(&sources).await?);
         for edge in
             self.now.edges_of(&sources).await?.iter().filter(|edge| !earlier.contains_key(&edge.identity))
@@ -331,7 +339,7 @@ impl<'t> Revert<'t> {
         ]);
         let advice =
             |_| "db.revert does not fit in a transaction: revert a shorter range, or use `backup --as-of`";
-        self.now.write_set.check("db.revert").map_err(advice).map_err(refusal)
+        self.now.core.write_set_mut().check("db.revert").map_err(advice).map_err(refusal)
     }
 }
 

@@ -30,8 +30,7 @@ impl ProjectionReaders {
     pub fn have_ended(&self, aborts: bool) -> bool {
         let mut left = self.0.iter().filter_map(|(activity, version)| {
             activity.upgrade().filter(|activity| {
-                activity.projection_version.load(Ordering::Relaxed) == *version
-                    && !activity.is_erasing.load(Ordering::Relaxed)
+                !activity.is_erasing.load(Ordering::Relaxed) && !activity.revoke_projection(*version)
             })
         });
         if aborts {
@@ -65,10 +64,9 @@ impl TransactionManager {
     /// The transactions that hold a projection now.
     pub fn projection_readers(&self) -> ProjectionReaders {
         let reader = |(_, activity): (u64, Arc<Activity>)| {
-            let version = activity.projection_version.load(Ordering::Relaxed);
-            (version > 0).then(|| (Arc::downgrade(&activity), version))
+            activity.projections().into_iter().map(move |(_, version)| (Arc::downgrade(&activity), version))
         };
-        ProjectionReaders(self.registry.all().filter_map(reader).collect())
+        ProjectionReaders(self.registry.all().flat_map(reader).collect())
     }
 
     /// The last erasure that this node has removed from its files.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use kotoba_isolation::{Locality, ReadSnapshot};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::point_in_time::PointInTime;
-use crate::{Access, Locality, ReadTime, Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{Transaction, TransactionManager, supervision::activity::Activity};
 
 impl TransactionManager {
     /// Begins a read-only transaction at a past point in time.
@@ -22,45 +23,33 @@ impl TransactionManager {
             && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
             && self.partitions().all(|partition| self.closed_here(partition).is_some())
         {
-            let reader = self.reader_at(activity, position.timestamp);
-            return Ok(Transaction {
-                admitted: self.closed_everywhere(),
-                locality: Locality::Closed,
-                ..reader
-            });
+            let snapshot =
+                ReadSnapshot::admitted(position.timestamp, self.closed_everywhere(), Locality::Closed);
+            return Ok(self.reader(activity, snapshot.historical()));
         }
         Ok(self.reader_at(activity, self.snapshot_at(point).await?))
     }
 
     /// A read-only transaction at a timestamp that was issued, or is below one.
     pub(super) fn reader_at(self: &Arc<Self>, activity: &Arc<Activity>, timestamp: Timestamp) -> Transaction {
-        Transaction {
-            access: Access::ReadOnly,
-            read_time: ReadTime::Historical(None),
-            ..self.at(activity, timestamp, None)
-        }
+        self.reader(activity, ReadSnapshot::at(timestamp).historical())
     }
 }
 
 impl Transaction {
     /// Has one statement read the past. [`Self::return_to_present`] ends that.
     pub(crate) async fn begin_historical_read(&mut self, point: PointInTime) -> Result<(), ClusterError> {
-        let past = Transaction { scope: self.scope, ..self.manager.begin_past(&self.activity, point).await? };
-        let present = Box::new(std::mem::replace(self, past));
-        self.read_time = ReadTime::Historical(Some(present));
-        self.warn_of_erasure(self.timestamp)
+        let mut past = self.manager.begin_past(&self.activity, point).await?;
+        past.core.set_autocommit(self.core.is_autocommit());
+        self.present = Some(Box::new(std::mem::replace(self, past)));
+        self.warn_of_erasure(self.core.timestamp())
     }
 
     /// Ends a statement: the transaction has its own snapshot and writes again.
     pub(crate) fn return_to_present(&mut self) {
-        if let ReadTime::Historical(present) = &mut self.read_time
-            && let Some(present) = present.take()
-        {
+        if let Some(present) = self.present.take() {
             *self = *present;
         }
-    }
-
-    pub(crate) const fn reads_past(&self) -> bool {
-        matches!(self.read_time, ReadTime::Historical(_))
+        self.core.end_statement();
     }
 }

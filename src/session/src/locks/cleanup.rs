@@ -11,6 +11,7 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::PartitionId, raft::GroupId};
 use kotoba_graph::transaction::Entry;
+use kotoba_isolation::reader::partition_of;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Holder, LockResolver, Record, Timestamp};
 use tokio::{
@@ -18,7 +19,6 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::resolver::partition_of;
 use crate::TransactionManager;
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);

@@ -3,18 +3,15 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::try_join_all;
-use kotoba_base::hashed::HashMap;
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, PeerId},
-};
+use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_graph::{mvcc::ReadOp, transaction::Entry};
+use kotoba_isolation::reader::partition_of;
 use kotoba_node::probe::Step;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_txn::{Attempt, Holder, LockAction, LockResolver, Outcome, Reader, Record, Timestamp};
-use tokio::time::{Instant, sleep};
+use kotoba_txn::{Attempt, Holder, Outcome, Record, Timestamp};
+use tokio::time::Instant;
 
-use crate::{LOCK_TIMEOUT_MS, TransactionManager, backoff, conflict};
+use crate::{LOCK_TIMEOUT_MS, TransactionManager};
 
 /// How long the locks of a silent coordinator are respected.
 const ORPHAN_TIMEOUT: Duration = Duration::from_millis(250);
@@ -30,25 +27,6 @@ pub(crate) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
     random & !PEER_MASK | peer.0 & PEER_MASK
 }
 
-/// The lock holders that one read request has met.
-#[derive(Clone, Debug)]
-pub(crate) struct LockResolutions {
-    begun: Instant,
-    /// Each holder's resolver, with the start of its lock timeout.
-    of: HashMap<Attempt, (LockResolver, Instant)>,
-    /// Transactions whose intents the reader ignores.
-    pub(crate) ignored: Vec<Attempt>,
-    /// The rows have to be reread linearizably.
-    pub(crate) looks_again: bool,
-}
-
-impl LockResolutions {
-    pub(crate) fn new(reader: Option<Attempt>) -> Self {
-        let (of, ignored) = (HashMap::default(), reader.into_iter().collect());
-        Self { begun: Instant::now(), of, ignored, looks_again: false }
-    }
-}
-
 impl TransactionManager {
     /// How long a transaction may keep rows locked before others abort it.
     pub(crate) fn lock_timeout(&self, attempt: Attempt) -> Duration {
@@ -56,40 +34,6 @@ impl TransactionManager {
             |peer: &PeerId| coordinator_id(*peer, attempt.coordinator) == attempt.coordinator;
         let is_orphan = self.router.handle.shared.health.borrow().silent.iter().any(is_coordinator);
         if is_orphan { ORPHAN_TIMEOUT } else { lock_timeout() }
-    }
-
-    /// Resolves a lock that a read has met in a partition. The caller then repeats the read.
-    pub(crate) async fn resolve_lock(
-        &self,
-        partition: PartitionId,
-        holder: Holder,
-        committing: Option<Attempt>,
-        timestamp: Timestamp,
-        resolutions: &mut LockResolutions,
-    ) -> Result<(), ClusterError> {
-        let until = Instant::now() + self.router.deadline;
-        let record = self.record(holder, until).await?;
-        let (resolver, since) =
-            resolutions.of.entry(holder.attempt).or_insert((LockResolver::default(), resolutions.begun));
-        if resolver.is_renewed(record.as_ref()) {
-            *since = Instant::now();
-        }
-        let reader = match committing {
-            Some(own) => Reader::Committing(own),
-            None => Reader::Query { is_impatient: since.elapsed() > self.lock_timeout(holder.attempt) },
-        };
-        let verdict = resolver.judge(holder, record.as_ref(), reader);
-        kotoba_runtime::debug!(%partition, ?holder, ?reader, ?verdict, "a read met an intent");
-        match verdict {
-            LockAction::Ignore => resolutions.ignored.push(holder.attempt),
-            LockAction::Committed(at) if at >= timestamp => resolutions.ignored.push(holder.attempt),
-            LockAction::Committed(at) => self.finish(partition, holder.attempt, Some(at), until).await?,
-            LockAction::LookAgain => resolutions.looks_again = true,
-            LockAction::Wait => sleep(backoff::polling(resolutions.begun.elapsed())).await,
-            LockAction::Remove => self.remove(partition, holder, until).await?,
-            LockAction::GiveUp => return Err(conflict()),
-        }
-        Ok(())
     }
 
     /// For a read without a timestamp: resolves the intents of committed transactions. Undecided ones stay invisible.
@@ -186,14 +130,4 @@ fn of_another(error: ClusterError) -> ClusterError {
         ErrorCode::UnknownOutcome => ClusterError::new(ErrorCode::Unavailable, error.what()),
         _ => error,
     }
-}
-
-/// The partition of a group.
-pub(crate) fn partition_of(group: GroupId) -> Result<PartitionId, ClusterError> {
-    PartitionId::of_group(group).ok_or_else(|| {
-        ClusterError::new(
-            ErrorCode::Internal,
-            format!("{group} is no partition, but named as the primary of a transaction"),
-        )
-    })
 }

@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::PartitionId,
-    raft::{GroupId, GroupMap, Index},
+    raft::{GroupMap, Index},
 };
+use kotoba_isolation::{projection::RoundAdmission, reader::Replicas};
 use kotoba_node::handle::fence::FenceCommand;
 use kotoba_txn::{LeaderWindow, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 use crate::{
     TransactionManager,
     calls::{Call, Reply},
-    read::transport::{ADMISSION, Replicas},
+    read::transport::ADMISSION,
 };
 
 /// Asks a node to admit a reader to the partitions that it leads.
@@ -38,15 +39,6 @@ pub(crate) struct Position {
     /// The partition has neither an intent nor a version from `since` on.
     is_unchanged: bool,
     is_fenced: bool,
-}
-
-/// The answers of all leaders.
-pub(crate) struct RoundAdmission {
-    pub(crate) admitted: GroupMap<Index>,
-    /// The partitions that have to be read, including those without an answer.
-    pub(crate) changed: Vec<GroupId>,
-    /// Every leader has accepted the fence.
-    pub(super) is_fenced: bool,
 }
 
 impl TransactionManager {

@@ -17,6 +17,12 @@ use kotoba_graph::{
     feed::{Expired, ProjectionRefresher, Request},
     mvcc::{Found, Identity, ReadResponse},
 };
+use kotoba_isolation::{
+    Environment,
+    access::numeric_ids::allocated_ids,
+    projection::{ProjectionSink, ProjectionSnapshot, RoundAdmission},
+    reader::{Blocks, PartitionRead, View, partition_of},
+};
 use kotoba_node::handle::fence::FenceCommand;
 use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
@@ -31,18 +37,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    Demand, Snapshot, admission::RoundAdmission, fence::StandingFence, retained::Retained,
-    sink::ProjectionSink,
-};
-use crate::{
-    TransactionManager,
-    locks::resolver::partition_of,
-    read::{
-        requests::{PartitionRead, View},
-        transport::ADMISSION,
-    },
-};
+use super::{Demand, fence::StandingFence, retained::Retained};
+use crate::{TransactionManager, read::transport::ADMISSION};
 
 /// How often the projection follows writes while no statement asks.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -84,10 +80,8 @@ impl From<ClusterError> for Interruption {
 struct Builder {
     /// `None` before the first round, and while another thread has it.
     feed: Option<Box<ProjectionRefresher<ProjectionSink>>>,
-    latest: Option<Arc<Snapshot>>,
+    latest: Option<Arc<ProjectionSnapshot>>,
     versions: u64,
-    /// The sink's count of changes at the latest snapshot.
-    published_changes: u64,
     /// The version of the registers whose declared indexes are built.
     catalogue: Option<u64>,
     retained: Retained,
@@ -206,7 +200,7 @@ impl Builder {
     fn discard(&mut self, manager: &TransactionManager) {
         manager.projection.status.send_modify(|status| (status.snapshot, status.fence) = (None, None));
         manager.scheduler.discard((self.feed.take(), self.latest.take()));
-        (self.published_changes, self.catalogue) = (0, None);
+        self.catalogue = None;
     }
 
     /// Brings the projection to a timestamp, and gives open transactions their snapshots on the way.
@@ -229,10 +223,12 @@ impl Builder {
         let began = Instant::now();
         let fence_index = fence.as_ref().map(|standing| standing.fence.index());
         let is_closed = timestamp <= manager.safe_timestamp();
-        let RoundAdmission { admitted, changed, is_fenced } = match is_closed {
+        let admission = match is_closed {
             true => manager.closed_round(timestamp, since.unwrap_or_default()),
             false => manager.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
         };
+        let fence = fence.filter(|_| admission.is_fenced_snapshot());
+        let RoundAdmission { admitted, changed, .. } = admission;
         if admitted.len() == manager.partitions().count() {
             manager.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
@@ -247,7 +243,7 @@ impl Builder {
             if since.is_some() { changed } else { manager.partitions().map(PartitionId::group).collect() };
         let mut stops: Vec<_> = match changed.is_empty() {
             true => Vec::new(),
-            false => manager.projection.open_from(lowest).iter().map(|slot| slot.timestamp).collect(),
+            false => manager.projection.open_from(lowest).iter().map(|pin| pin.timestamp()).collect(),
         };
         stops.retain(|stop| Some(*stop) > since && *stop < timestamp);
         for stop in stops.into_iter().take(bound!(STOPS_MAX)).chain([timestamp]) {
@@ -262,7 +258,7 @@ impl Builder {
             }
             self.publish(manager, admitted, false);
         }
-        if let Some(fence) = fence.filter(|_| is_fenced && (changed.is_empty() || mutant!(M361))) {
+        if let Some(fence) = fence {
             manager.projection.status.send_modify(|status| status.fence = Some(Arc::new(fence)));
         }
         self.overflows = 0;
@@ -387,25 +383,20 @@ impl Builder {
 
     /// Publishes the state after a complete round.
     fn publish(&mut self, manager: &TransactionManager, admitted: GroupMap<Index>, has_new_index: bool) {
-        let (through, total) = (self.feed().target(), self.feed().sink.changes);
-        let changes = total - std::mem::replace(&mut self.published_changes, total);
-        let same = self.latest.take().filter(|_| changes == 0);
-        let from = same.as_ref().map_or(through, |same| same.from);
-        let awaited_targets = self.feed().awaited_targets().into_iter().collect();
-        let bytes = self.feed().sink.editor.bytes().total();
-        let (projection, is_new) = match same.as_ref().filter(|_| !has_new_index) {
-            Some(same) => (Arc::clone(&same.projection), false),
-            None => (Arc::new(self.feed().sink.editor.snapshot()), true),
-        };
-        self.versions += u64::from(is_new);
-        let snapshot =
-            Snapshot { projection, version: self.versions, bytes, from, through, admitted, awaited_targets };
-        if is_new {
-            self.retained.add(&snapshot, changes);
+        let (previous, version) = (self.latest.take(), self.versions + 1);
+        let snapshot = ProjectionSnapshot::after_round(
+            self.feed(),
+            previous.as_deref(),
+            admitted,
+            has_new_index,
+            version,
+        );
+        if snapshot.version == version {
+            self.versions = version;
+            self.retained.add(&snapshot, snapshot.changes - previous.map_or(0, |previous| previous.changes));
         }
         let snapshot = self.latest.insert(Arc::new(snapshot));
-        let open = manager.projection.open_from(from);
-        open.iter().take_while(|slot| slot.timestamp <= through).for_each(|slot| slot.fill(snapshot));
+        manager.projection.open_from(snapshot.from).iter().for_each(|pin| _ = pin.offer(snapshot));
         manager
             .projection
             .status
@@ -445,7 +436,9 @@ async fn read(
     };
     let reads: Vec<_> = requests.iter().map(read).collect::<Result<_, ClusterError>>()?;
     let activity = &manager.internal_activity();
-    let responses = manager.ask(&reads, View { activity, timestamp, committing: None, admitted }).await?;
+    let responses = manager
+        .read(&reads, View { supervisor: &**activity, timestamp, committing: None, admitted }, Blocks::Wanted)
+        .await?;
     // A node of a later generation may be removed and added again.
     let is_known = |found: &Found| {
         found.edge.is_none()
@@ -455,7 +448,11 @@ async fn read(
     let found = responses.iter().flat_map(|response| &response.found);
     let later = found.filter(|found| !found.deleted && found.version != found.identity && !is_known(found));
     let later = later.map(|found| (found.identity, found.edge.as_ref().map(|edge| edge.source))).collect();
-    let allocated_ids =
-        manager.allocated_ids(later, View { activity, timestamp, committing: None, admitted }).await?;
+    let allocated_ids = allocated_ids(
+        manager,
+        later,
+        View { supervisor: &**activity, timestamp, committing: None, admitted },
+    )
+    .await?;
     Ok(Batch { responses: requests.into_iter().zip(responses).collect(), allocated_ids })
 }

@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::future::{join, join_all};
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
+use kotoba_isolation::ReadSnapshot;
 use kotoba_node::{
     handle::{Command, fence::FenceCommand},
     routing::Route,
@@ -20,7 +21,7 @@ use tokio::{
 };
 
 use crate::{
-    Access, Transaction, TransactionManager, backoff,
+    Transaction, TransactionManager, backoff,
     calls::{self, Call, Reply},
     commit::proposal::ANSWER,
     supervision::activity::Activity,
@@ -69,12 +70,11 @@ impl TransactionManager {
         };
         if let (false, spare) = Box::pin(join(check, spare)).await {
             let timestamp = spare.filter(|spare| after <= Some(*spare))?;
-            return Some(Transaction { access: Access::ReadOnly, ..self.at(activity, timestamp, None) });
+            return Some(self.reader(activity, ReadSnapshot::at(timestamp)));
         }
         let snapshot = service.latest()?;
-        let mut reader =
-            Transaction { access: Access::ReadOnly, ..self.at(activity, snapshot.through, None) };
-        reader.pin_snapshot(&snapshot);
+        let mut reader = self.reader(activity, ReadSnapshot::at(snapshot.through));
+        reader.core.offer_projection(&snapshot, false);
         self.router.handle.shared.metrics.projection.fenced_reads.inc();
         Some(reader)
     }

@@ -6,7 +6,6 @@
 //! | `admission` | asks all leaders whether anything has changed |
 //! | `fence` | spares that while nothing is written |
 //! | `policy` | decides whether the node keeps one |
-//! | `sink` | decodes entities into it |
 //! | `retained` | bounds the memory that old snapshots keep alive |
 //!
 //! The store stays the truth. Whoever gets no projection reads the store, with the same results.
@@ -17,23 +16,20 @@ mod fence;
 mod policy;
 mod retained;
 mod single_flight;
-mod sink;
 
 use std::{
     collections::BTreeSet,
     pin::pin,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
-use futures_util::FutureExt as _;
-use kotoba_consensus::raft::{GroupMap, Index};
-use kotoba_graph::mvcc::Identity;
-use kotoba_node::probe::{self, Event};
-use kotoba_query::{Benefit, Failure, IndexKey, Projection, Statement};
+use futures_util::FutureExt;
+use kotoba_isolation::{
+    ProjectionWait,
+    projection::{ProjectionPin, ProjectionSnapshot},
+};
+use kotoba_query::{Benefit, Failure, IndexKey, Statement};
 use kotoba_rpc::types::resources::NoProjection;
 use kotoba_runtime::left;
 use kotoba_txn::Timestamp;
@@ -43,13 +39,12 @@ use tokio::{
 };
 
 use self::{fence::StandingFence, single_flight::SingleFlight};
-use super::{
-    Locality, Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD,
-    supervision::activity::Activity,
-};
+use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
+/// How much longer a writer waits for each lookup that it would save.
+const LOOKUP_WAIT: Duration = Duration::from_micros(250);
 /// How long a costly statement waits for a round or a build.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 /// How long a weak reader waits for a round that was under way when it came.
@@ -68,7 +63,7 @@ pub(crate) struct ProjectionService {
     status: watch::Sender<Status>,
     demand: watch::Sender<Demand>,
     /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
-    open: Mutex<Vec<Weak<Slot>>>,
+    open: Mutex<Vec<Weak<ProjectionPin>>>,
     /// A read-only transaction has begun without a fence.
     wants_fence: AtomicBool,
     quorum_reads: SingleFlight<bool>,
@@ -77,7 +72,7 @@ pub(crate) struct ProjectionService {
 /// What the builder publishes.
 #[derive(Debug, Default)]
 struct Status {
-    snapshot: Option<Arc<Snapshot>>,
+    snapshot: Option<Arc<ProjectionSnapshot>>,
     /// When the work began that the builder is busy with.
     busy_since: Option<Instant>,
     /// How long the leaders took to answer in the last round.
@@ -114,45 +109,6 @@ impl Demand {
     }
 }
 
-/// A projection, and the timestamps at which it equals the store.
-#[derive(Clone, Debug)]
-pub(super) struct Snapshot {
-    pub(super) projection: Arc<Projection>,
-    /// Counts the projections that this node has published.
-    version: u64,
-    bytes: usize,
-    pub(super) from: Timestamp,
-    pub(super) through: Timestamp,
-    /// Each partition's admission index for `through`.
-    admitted: GroupMap<Index>,
-    /// The nodes that are missing for edges which are visible otherwise.
-    awaited_targets: Vec<Identity>,
-}
-
-/// Where a transaction keeps its snapshot.
-#[derive(Debug)]
-pub(crate) struct Slot {
-    timestamp: Timestamp,
-    activity: Arc<Activity>,
-    snapshot: OnceLock<Arc<Snapshot>>,
-}
-
-impl Slot {
-    fn fill(&self, snapshot: &Arc<Snapshot>) {
-        if self.snapshot.set(Arc::clone(snapshot)).is_ok() {
-            self.activity.projection_version.store(snapshot.version, Relaxed);
-        }
-    }
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        if let Some(snapshot) = self.snapshot.get() {
-            let _ = self.activity.projection_version.compare_exchange(snapshot.version, 0, Relaxed, Relaxed);
-        }
-    }
-}
-
 impl ProjectionService {
     /// Starts the builder, which does nothing until a statement wants the projection.
     pub(super) fn start(transactions: &Arc<TransactionManager>) {
@@ -184,18 +140,28 @@ impl ProjectionService {
         });
     }
 
-    pub(super) fn latest(&self) -> Option<Arc<Snapshot>> {
+    pub(super) fn latest(&self) -> Option<Arc<ProjectionSnapshot>> {
         self.status.borrow().snapshot.clone()
     }
 
     /// Brings the projection to a timestamp, if there is one. Returns whether it got there in time.
     pub(super) async fn follow(&self, timestamp: Timestamp) -> bool {
-        self.latest().is_some() && self.reach(timestamp, Benefit::Small).await.is_some()
+        self.latest().is_some()
+            && self.reach(timestamp, ProjectionWait::Statement(Benefit::Small)).await.is_some()
     }
 
     /// A snapshot that holds at this timestamp or a later one. `None`: it is not worth waiting for.
-    async fn reach(&self, timestamp: Timestamp, benefit: Benefit) -> Option<Arc<Snapshot>> {
+    pub(super) async fn reach(
+        &self,
+        timestamp: Timestamp,
+        wait: ProjectionWait,
+    ) -> Option<Arc<ProjectionSnapshot>> {
         let (mut status, began) = (self.status.subscribe(), Instant::now());
+        // A reader that needs no leader must not wait long for a round that does.
+        let round_began = match (wait, &*status.borrow()) {
+            (ProjectionWait::Closed(_), Status { snapshot: Some(_), busy_since, .. }) => *busy_since,
+            _ => None,
+        };
         loop {
             let until = {
                 let status = status.borrow_and_update();
@@ -203,12 +169,19 @@ impl ProjectionService {
                     return Some(Arc::clone(snapshot));
                 }
                 let since = status.busy_since.unwrap_or(began);
-                match benefit {
+                let short = since.min(began) + SHORT_WAIT + 3 * status.round_trip;
+                match wait {
                     _ if status.is_too_large || status.has_failed || status.veto.is_some() => began,
-                    Benefit::Large => since + LONG_WAIT,
-                    _ => since.min(began) + SHORT_WAIT + 3 * status.round_trip,
+                    ProjectionWait::Statement(Benefit::Large) | ProjectionWait::Closed(Benefit::Large) => {
+                        since + LONG_WAIT
+                    }
+                    ProjectionWait::Lookups(count) if status.snapshot.is_some() => {
+                        short + LOOKUP_WAIT * count as u32
+                    }
+                    _ => short,
                 }
             };
+            let until = round_began.map_or(until, |began| until.min(began + CLOSED_WAIT));
             self.demand.send_if_modified(|demand| {
                 demand.last_reader = Some(began);
                 demand.raise(timestamp)
@@ -219,40 +192,53 @@ impl ProjectionService {
         }
     }
 
-    /// Like [`Self::reach`], for a reader that needs no leader. It must not wait long for a round that does.
-    async fn reach_closed(&self, timestamp: Timestamp, benefit: Benefit) -> Option<Arc<Snapshot>> {
-        let round_began = {
+    /// Has the projection built, and follow writes in the background.
+    pub(super) fn keep_following(&self, timestamp: Timestamp) {
+        let is_absent = {
             let status = self.status.borrow();
-            status.busy_since.filter(|_| status.snapshot.is_some())
+            status.snapshot.is_none() && status.busy_since.is_none()
         };
-        let reaching = self.reach(timestamp, benefit);
-        match round_began {
-            Some(began) => timeout(left(began + CLOSED_WAIT), reaching).await.ok().flatten(),
-            None => reaching.await,
-        }
+        self.demand.send_if_modified(|demand| {
+            let is_idle = is_absent || !demand.is_recent();
+            demand.last_reader = Some(Instant::now());
+            is_idle && demand.raise(timestamp)
+        });
     }
 
-    fn open(&self) -> MutexGuard<'_, Vec<Weak<Slot>>> {
+    fn expect(&self, pin: &Arc<ProjectionPin>) {
+        let mut open = self.open();
+        if open.len() == open.capacity() {
+            open.retain(|pin| pin.strong_count() > 0);
+            let kept = open.len();
+            open.reserve(kept);
+        }
+        open.push(Arc::downgrade(pin));
+    }
+
+    fn open(&self) -> MutexGuard<'_, Vec<Weak<ProjectionPin>>> {
         self.open.lock().expect("no holder of this lock panics")
     }
 
     /// The open transactions that have no snapshot yet and start at a timestamp or later, oldest first.
-    fn open_from(&self, timestamp: Timestamp) -> Vec<Arc<Slot>> {
-        let mut slots = Vec::new();
-        self.open().retain(|slot| {
-            let slot =
-                slot.upgrade().filter(|slot| slot.timestamp >= timestamp && slot.snapshot.get().is_none());
-            slot.map(|slot| slots.push(slot)).is_some()
+    fn open_from(&self, timestamp: Timestamp) -> Vec<Arc<ProjectionPin>> {
+        let mut pins = Vec::new();
+        self.open().retain(|pin| {
+            let pin = pin.upgrade().filter(|pin| pin.timestamp() >= timestamp && pin.snapshot().is_none());
+            pin.map(|pin| pins.push(pin)).is_some()
         });
-        slots.sort_by_key(|slot| slot.timestamp);
-        slots
+        pins.sort_by_key(|pin| pin.timestamp());
+        pins
     }
 }
 
 impl TransactionManager {
+    pub(crate) fn may_have_projection(&self) -> bool {
+        self.budget.projection_bytes > 0 && self.projection.status.borrow().veto.is_none()
+    }
+
     /// Backpressure: a large commit waits a little for a projection that is in use. Else the next readers would, or would read
     /// the store.
-    pub(crate) async fn await_projection(&self, writes: usize) {
+    pub(crate) async fn await_catch_up(&self, writes: usize) {
         let ProjectionService { status, demand, .. } = &self.projection;
         let is_needed = writes >= bound!(LARGE_COMMIT_WRITES, 8) && status.borrow().snapshot.is_some();
         if !is_needed || !demand.borrow().is_recent() {
@@ -275,30 +261,11 @@ impl TransactionManager {
 impl Transaction {
     /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
     pub(crate) fn expect_statements(&mut self) {
-        if !self.can_use_projection() || self.snapshot().is_some() {
-            return;
+        if self.manager.may_have_projection()
+            && let Some(pin) = self.core.expect_projection()
+        {
+            self.manager.projection.expect(pin);
         }
-        let slot = Arc::downgrade(self.projection.insert(self.empty_slot()));
-        let mut open = self.manager.projection.open();
-        if open.len() == open.capacity() {
-            open.retain(|slot| slot.strong_count() > 0);
-            let kept = open.len();
-            open.reserve(kept);
-        }
-        open.push(slot);
-    }
-
-    /// Gives a read-only transaction the projection that equals its snapshot.
-    pub(super) fn pin_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
-        self.projection.insert(self.empty_slot()).fill(snapshot);
-        if self.admitted.is_empty() {
-            self.admitted.clone_from(&snapshot.admitted);
-        }
-    }
-
-    /// The lowest timestamp whose snapshot is known to equal this transaction's.
-    pub(crate) fn lowest_equal_timestamp(&self) -> Timestamp {
-        self.snapshot().map_or(self.timestamp, |snapshot| snapshot.from.min(self.timestamp))
     }
 
     /// A low timestamp whose snapshot is known to equal this transaction's, so that more replicas can serve it. Most of its retention
@@ -307,129 +274,26 @@ impl Transaction {
         let retention = self.manager.retention().unwrap_or_default();
         let recent = retention
             .period
-            .map_or(0, |period| self.timestamp.0.saturating_sub(period / ADVANCES_PER_PERIOD));
-        self.lowest_equal_timestamp().max(Timestamp(recent)).max(retention.horizon()).min(self.timestamp)
+            .map_or(0, |period| self.core.timestamp().0.saturating_sub(period / ADVANCES_PER_PERIOD));
+        self.core
+            .snapshot()
+            .lowest_equal_timestamp()
+            .max(Timestamp(recent))
+            .max(retention.horizon())
+            .min(self.core.timestamp())
     }
 
-    /// A statement that may write has begun: later ones will read the store.
-    pub(crate) fn expect_no_projection(&mut self) {
-        self.projection.take_if(|slot| slot.snapshot.get().is_none());
-    }
-
-    /// Gets the projection for a statement, if that is worth the wait.
+    /// Begins a statement, with the projection if that is worth the wait.
     ///
     /// # Errors
     /// If the transaction is aborted meanwhile.
-    pub(crate) async fn attach_projection(&mut self, statement: &Statement) -> Result<(), Failure> {
-        let activity = Arc::clone(&self.activity);
-        activity.within(pin!(self.await_snapshot(statement).map(Ok))).await
-    }
-
-    async fn await_snapshot(&mut self, statement: &Statement) {
-        if !self.write_set.is_empty() {
-            self.projection = None;
-            return;
+    pub(crate) async fn begin_statement(&mut self, statement: &Statement) -> Result<(), Failure> {
+        let metrics = &self.manager.router.handle.shared.metrics.projection;
+        match self.activity.within(pin!(self.core.begin_statement(statement).map(Ok::<_, Failure>))).await? {
+            Some(true) => _ = metrics.hits.inc(),
+            Some(false) if self.manager.may_have_projection() => _ = metrics.misses.inc(),
+            _ => {}
         }
-        let (manager, benefit) = (Arc::clone(&self.manager), statement.benefit());
-        if benefit < Benefit::Small || !self.can_use_projection() {
-            return;
-        }
-        let latest = match self.snapshot() {
-            Some(_) => None,
-            None if self.locality == Locality::Closed => {
-                manager.projection.reach_closed(self.timestamp, benefit).await
-            }
-            None => manager.projection.reach(self.timestamp, benefit).await,
-        };
-        let metrics = &manager.router.handle.shared.metrics.projection;
-        // Batches may replace every page of their input's snapshot, and must not be aborted for that.
-        let can_keep = |snapshot: &Arc<Snapshot>| {
-            !statement.commits_in_batches() || snapshot.bytes <= manager.budget.query_bytes / 8
-        };
-        let snapshot = self.snapshot().cloned().or(latest).filter(can_keep);
-        let Some(snapshot) = snapshot.filter(|snapshot| self.move_to(snapshot, benefit)) else {
-            metrics.misses.inc();
-            return;
-        };
-        metrics.hits.inc();
-        if self.admitted.is_empty() {
-            self.admitted.clone_from(&snapshot.admitted);
-        }
-        if !self.snapshot().is_some_and(|own| Arc::ptr_eq(own, &snapshot)) {
-            // A new slot: the builder may be about to fill the old one, for the old timestamp.
-            self.projection = None;
-            self.projection.insert(self.empty_slot()).fill(&snapshot);
-        }
-    }
-
-    /// Below feature level 9 there are no change rows.
-    fn can_use_projection(&self) -> bool {
-        self.reads.repeated.is_none()
-            && !self.reads_past()
-            && self.manager.budget.projection_bytes > 0
-            && (self.snapshot().is_some() || self.manager.projection.status.borrow().veto.is_none())
-    }
-
-    /// A projection at the start timestamp or a later one, without the transaction's writes, if it has an index.
-    pub(crate) async fn projection_with(&self, index: &IndexKey) -> Option<Arc<Projection>> {
-        if !self.can_use_projection() {
-            return None;
-        }
-        let service = &self.manager.projection;
-        let snapshot = service.reach(self.timestamp, Benefit::Large).await?;
-        if snapshot.projection.index(index).is_none() {
-            service.want_indexes(std::slice::from_ref(index));
-            return None;
-        }
-        Some(Arc::clone(&snapshot.projection))
-    }
-
-    /// The nodes whose creation would add edges to the transaction's projection.
-    pub(crate) fn awaited_targets(&self) -> Vec<Identity> {
-        self.snapshot().map(|snapshot| snapshot.awaited_targets.clone()).unwrap_or_default()
-    }
-
-    /// Returns whether a snapshot is this transaction's. One that has observed nothing yet can take a later start timestamp for that.
-    fn move_to(&mut self, snapshot: &Snapshot, benefit: Benefit) -> bool {
-        if snapshot.from <= self.timestamp {
-            return true;
-        }
-        // A statement can observe what leaves no trace here: a timestamp, or a search without hits.
-        let has_read_nothing = (self.statements == 0 || mutant!(M388))
-            && self.reads.keys.is_empty()
-            && (self.admitted.is_empty() || self.is_shared_snapshot());
-        // An explicit transaction keeps the snapshot of its beginning wherever the store is quick enough.
-        if !(has_read_nothing || mutant!(M352)) || !(self.is_autocommit() || benefit == Benefit::Large) {
-            return false;
-        }
-        probe::trace(Event::Refreshed { attempt: self.attempt, start_ts: snapshot.through });
-        (self.timestamp, self.admitted) = (snapshot.through, GroupMap::default());
-        self.locality = Locality::Distributed;
-        true
-    }
-
-    /// The projection that equals what the transaction sees.
-    pub(crate) fn current_projection(&self) -> Option<Arc<Projection>> {
-        let snapshot =
-            self.snapshot().filter(|_| self.write_set.is_empty() && self.reads.repeated.is_none())?;
-        Some(Arc::clone(&snapshot.projection))
-    }
-
-    /// The transaction's projection or else the node's latest, for what does not depend on time.
-    pub(crate) fn any_projection(&self) -> Option<Arc<Projection>> {
-        let snapshot = self.snapshot().cloned().or_else(|| self.manager.projection.latest())?;
-        Some(Arc::clone(&snapshot.projection))
-    }
-
-    fn snapshot(&self) -> Option<&Arc<Snapshot>> {
-        self.projection.as_ref()?.snapshot.get()
-    }
-
-    fn empty_slot(&self) -> Arc<Slot> {
-        Arc::new(Slot {
-            timestamp: self.timestamp,
-            activity: Arc::clone(&self.activity),
-            snapshot: OnceLock::new(),
-        })
+        Ok(())
     }
 }

@@ -1,10 +1,10 @@
 //! Charges the pages that only old snapshots keep alive to the statements' memory, and aborts their readers when that runs out.
 
-use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
+use kotoba_isolation::projection::ProjectionSnapshot;
 use kotoba_query::{Projection, Share};
 
-use super::Snapshot;
 use crate::{TransactionManager, supervision::activity::Abort};
 
 /// About the pages that one changed entity copies.
@@ -28,7 +28,7 @@ struct Version {
 
 impl Retained {
     /// A new projection is published, so many changes after the last one.
-    pub(super) fn add(&mut self, snapshot: &Snapshot, changes: u64) {
+    pub(super) fn add(&mut self, snapshot: &ProjectionSnapshot, changes: u64) {
         let projection = Arc::downgrade(&snapshot.projection);
         self.versions.push(Version { number: snapshot.version, projection, bytes: snapshot.bytes, changes });
     }
@@ -55,10 +55,7 @@ impl Retained {
         ));
         if memory.hold(bytes).is_err() && bytes > manager.budget.query_bytes / 8 {
             let oldest = self.versions[0].number;
-            let readers = manager
-                .registry
-                .all()
-                .filter(|(_, reader)| reader.projection_version.load(Relaxed) == oldest);
+            let readers = manager.registry.all().filter(|(_, reader)| !reader.revoke_projection(oldest));
             readers.for_each(|(_, reader)| _ = reader.terminate(Abort::SnapshotTooOld));
         }
         bytes

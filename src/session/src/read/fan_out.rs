@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use kotoba_consensus::raft::{Index, PeerId};
 use kotoba_graph::mvcc::{ReadOp, ReadResponse};
+use kotoba_isolation::reader::{AdmittedRead, Answer, PartitionRead, ReadOptions, Replicas};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Attempt, LeaderWindow, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    requests::PartitionRead,
-    transport::{AdmittedRead, Answer, ReadOptions, Replicas, ResponseMemory},
-};
+use super::transport::{ResponseMemory, is_selective};
 use crate::{
     TransactionManager,
     calls::{self, Call, Reply},
@@ -41,7 +39,7 @@ pub(crate) enum FanOutAnswer {
 impl FanOut {
     /// `None` unless the reads differ only in their partitions, and are small.
     pub(super) fn of(reads: &[AdmittedRead], options: ReadOptions) -> Option<Self> {
-        let first = reads.first().filter(|first| first.is_selective())?;
+        let first = reads.first().filter(|first| is_selective(first))?;
         let is_alike = |AdmittedRead { ask, ignored, .. }: &AdmittedRead| {
             Arc::ptr_eq(&ask.question, &first.ask.question)
                 && (&ask.after, &ask.until, ask.limit, ignored)

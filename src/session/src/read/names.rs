@@ -1,27 +1,18 @@
-//! The labels, types and property keys in use: all of them, or whether one is, for the warnings about misspelt ones.
+//! Whether a label, type or property key is in use, for the warnings about misspelt ones.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kotoba_base::hashed::HashSet;
-use kotoba_consensus::placement::PartitionId;
-use kotoba_graph::mvcc::{Filter, Names, ReadOp};
-use kotoba_query::{Counted, Monitor as _, NameKind, Schema};
-use kotoba_rpc::error::ClusterError;
+use kotoba_graph::mvcc::{Filter, ReadOp};
+use kotoba_isolation::{
+    Environment,
+    reader::{Blocks, PartitionRead},
+};
+use kotoba_query::{Counted, Graph, NameKind};
 
-use super::{
-    lookup::rest_of,
-    requests::{Blocks, PartitionRead},
-};
-use crate::{
-    Transaction,
-    supervision::{activity::Protocol, reservation::cluster_error},
-};
+use crate::{Transaction, supervision::activity::Protocol};
 
 const KNOWN_LABELS_MAX: usize = 4096;
-/// Partitions that are asked for their names at a time. The first such request makes a partition read many rows.
-const PARTITIONS_AT_ONCE: usize = 16;
-/// Edges in one page of a search for names.
-const PAGE_EDGES: u32 = 1024;
 
 /// The labels that this node has found in the store.
 #[derive(Debug, Default)]
@@ -34,80 +25,18 @@ impl KnownLabels {
 }
 
 impl Transaction {
-    /// All labels, types and property keys.
-    pub(crate) async fn names(&mut self) -> Result<Schema, ClusterError> {
-        let (mut schema, shared) = (Schema::default(), |name: String| Arc::from(name));
-        for of_edges in [false, true] {
-            for requests in self.everywhere(ReadOp::Names { of_edges }).chunks(PARTITIONS_AT_ONCE) {
-                let Names { labels, properties } = self.stored_names(requests.to_vec()).await?;
-                let tags = if of_edges { &mut schema.kinds } else { &mut schema.labels };
-                tags.extend(labels.into_iter().map(shared));
-                schema.property_names.extend(properties.into_iter().map(shared));
-            }
-        }
-        for node in self.write_set.living_nodes() {
-            schema.labels.extend(node.labels.iter().cloned());
-            schema.property_names.extend(node.properties.keys().cloned());
-        }
-        for edge in self.write_set.new_edges() {
-            schema.kinds.insert(Arc::clone(&edge.kind));
-            schema.property_names.extend(edge.properties.keys().cloned());
-        }
-        Ok(schema)
-    }
-
-    async fn stored_names(&mut self, mut requests: Vec<PartitionRead>) -> Result<Names, ClusterError> {
-        let mut names = Names::default();
-        while !requests.is_empty() {
-            let responses = self.ask(requests.clone()).await?;
-            // A single write deletes a node without its incoming edges, which other partitions still have.
-            let live = self.with_living_targets(responses.clone()).await?;
-            let live: HashSet<_> = live.into_iter().map(|edge| edge.identity).collect();
-            for (request, response) in requests.iter().zip(&responses) {
-                let mut own = response.names.clone();
-                if response.found.iter().any(|edge| !live.contains(&edge.identity)) && !mutant!(M391) {
-                    own = self.of_live_edges(request.partition, own).await?;
-                }
-                names.labels.append(&mut own.labels);
-                names.properties.append(&mut own.properties);
-            }
-            requests = rest_of(requests, &responses);
-        }
-        Ok(names)
-    }
-
-    /// Those of the names that a live edge of the partition has. The scan ends when it has seen them all.
-    async fn of_live_edges(&mut self, partition: PartitionId, names: Names) -> Result<Names, ClusterError> {
-        let (mut unseen, mut seen) = (names, Names::default());
-        let edges = PartitionRead::new(partition, ReadOp::EdgesLike(Vec::new()));
-        let mut requests = vec![PartitionRead { limit: bound!(PAGE_EDGES), ..edges }];
-        while !requests.is_empty() && unseen != Names::default() {
-            self.activity.check().map_err(cluster_error)?;
-            let (responses, mut memory) = (self.ask(requests.clone()).await?, self.page_memory());
-            memory.add_answers(&responses)?;
-            requests = rest_of(requests, &responses);
-            for found in self.with_living_targets(responses).await? {
-                let edge = memory.relationship(&found)?;
-                seen.labels.extend(unseen.labels.take(&*edge.kind));
-                seen.properties
-                    .extend(edge.properties.keys().filter_map(|key| unseen.properties.take(&**key)));
-            }
-        }
-        Ok(seen)
-    }
-
     /// Like [`Graph::knows_name`](kotoba_query::Graph::knows_name). It adds nothing to the read set.
     ///
     /// The projection knows all three kinds. The store has an index of labels only, and the others are not worth a scan.
     pub(crate) async fn is_name_used(&mut self, kind: NameKind, name: &Arc<str>) -> Option<bool> {
-        if self.any_projection().is_some_and(|projection| projection.knows_name(kind, name)) {
+        if self.core.any_projection().is_some_and(|projection| projection.knows_name(kind, name)) {
             return Some(true);
         }
-        if self.current_projection().is_some() {
+        if self.core.write_set().is_empty() && self.core.projection().is_some() {
             return Some(false);
         }
         let is_told = matches!(self.activity.client.protocol, Protocol::Bolt | Protocol::Grpc);
-        if kind != NameKind::Label || !is_told || !self.write_set.is_empty() {
+        if kind != NameKind::Label || !is_told || !self.core.write_set().is_empty() {
             return None;
         }
         let manager = Arc::clone(&self.manager);
@@ -129,11 +58,10 @@ impl Transaction {
     /// `None`: the partitions do not answer, which the statement will report if it needs them.
     async fn has_label(&mut self, label: &str) -> Option<bool> {
         let filter = Filter { labels: vec![label.to_owned()], equal: Vec::new() };
-        let requests = self.everywhere(ReadOp::NodesLike(vec![filter]));
+        let requests = self.core.everywhere(ReadOp::NodesLike(vec![filter]));
         let requests =
             Vec::from_iter(requests.into_iter().map(|request| PartitionRead { limit: 1, ..request }));
-        let responses =
-            Arc::clone(&self.manager).ask_for(&requests, self.view(), Blocks::Unread).await.ok()?;
+        let responses = self.manager.read(&requests, self.core.view(), Blocks::Unread).await.ok()?;
         Some(responses.iter().any(|response| !response.found.is_empty() || response.resume.is_some()))
     }
 }

@@ -10,6 +10,12 @@ use kotoba_consensus::{
     raft::{GroupMap, Index, PeerId},
 };
 use kotoba_db_cluster_proto::v1;
+use kotoba_isolation::{
+    access::scan::Part,
+    errors::cluster_error,
+    memory::{Cost, Purpose, Reservation, fits},
+    reader::View,
+};
 use kotoba_query::{Fragment, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -18,12 +24,7 @@ use kotoba_rpc::{
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
-    requests::View,
-    scan::{Part, Scan},
-    transport::ResponseSize,
-    value_codec::WireValues,
-};
+use super::{scan::Scan, transport::ResponseSize, value_codec::WireValues};
 use crate::{
     TransactionManager,
     contention::LockRequest,
@@ -31,7 +32,6 @@ use crate::{
         autocommit::{context, to_cluster_error},
         planning::reserve_plan,
     },
-    supervision::reservation::{Cost, Purpose, Reservation, cluster_error, fits},
 };
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -116,7 +116,7 @@ impl TransactionManager {
             admitted.insert(self.router.checked_partition(part.partition)?.group(), *index);
         }
         let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
-        let view = View { activity: &activity, timestamp, committing: None, admitted: &mut admitted };
+        let view = View { supervisor: &*activity, timestamp, committing: None, admitted: &mut admitted };
         let (mut nodes, mut ends) = (Vec::new(), Vec::new());
         for (part, page) in parts.iter().zip(self.pages(&scan, &parts, &fragment, view, &mut memory).await?) {
             nodes.extend(page.items);

@@ -9,12 +9,12 @@ use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupMap, Index},
 };
-use kotoba_graph::mvcc::ReadOp;
+use kotoba_isolation::{Locality, ReadSnapshot};
 use kotoba_node::handle::Admission;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
-use crate::{Access, Locality, Transaction, TransactionManager, supervision::activity::Activity};
+use crate::{Transaction, TransactionManager, supervision::activity::Activity};
 
 #[derive(Debug, Default)]
 pub(crate) struct SharedSnapshot(Mutex<SnapshotState>);
@@ -41,52 +41,45 @@ impl TransactionManager {
             let is_second = std::mem::replace(&mut state.since, since) == since;
             state.snapshot.take_if(|(timestamp, _)| !is_second || after > Some(*timestamp));
             if let Some((timestamp, admitted)) = state.snapshot.clone() {
-                let reader = self.at(activity, timestamp, None);
-                return Ok(Transaction {
-                    admitted,
-                    access: Access::ReadOnly,
-                    locality: Locality::SharedSnapshot,
-                    ..reader
-                });
+                return Ok(self.reader(
+                    activity,
+                    ReadSnapshot::admitted(timestamp, admitted, Locality::SharedSnapshot),
+                ));
             }
             (since, is_second)
         };
         let mut reader = Box::pin(self.begin_again(activity, None)).await?;
-        reader.only_reads();
+        reader.core.only_reads();
+        let timestamp = reader.core.timestamp();
         // Sharing begins with the second reader since a write: a lone one would be admitted to all partitions in vain.
-        if is_second && self.is_alone() && Box::pin(reader.admit_alone()).await {
+        if is_second
+            && self.is_alone()
+            && let Some(admitted) = Box::pin(self.admit_alone(timestamp)).await
+        {
             let mut state = self.shared_state();
             if state.since == since {
-                state.snapshot = Some((reader.timestamp, reader.admitted.clone()));
+                state.snapshot = Some((timestamp, admitted.clone()));
             }
+            reader =
+                self.reader(activity, ReadSnapshot::admitted(timestamp, admitted, Locality::SharedSnapshot));
         }
         Ok(reader)
     }
 
-    fn shared_state(&self) -> MutexGuard<'_, SnapshotState> {
-        self.shared_snapshot.0.lock().expect("no holder of this lock panics")
-    }
-}
-
-impl Transaction {
-    /// Returns whether this node is the only voter of each partition, and has admitted the reader.
-    async fn admit_alone(&mut self) -> bool {
-        let groups: Vec<_> = self.manager.partitions().map(PartitionId::group).collect();
-        let admissions = self.manager.router.handle.admit(groups.clone(), self.timestamp, None).await;
+    /// Admits a reader to all partitions, if this node is the only voter of each.
+    async fn admit_alone(&self, timestamp: Timestamp) -> Option<GroupMap<Index>> {
+        let (groups, mut admitted) =
+            (Vec::from_iter(self.partitions().map(PartitionId::group)), GroupMap::default());
+        let admissions = self.router.handle.admit(groups.clone(), timestamp, None).await;
         for (group, admission) in groups.iter().zip(admissions.into_iter().flatten()) {
             if let Admission::Now(index) = admission {
-                self.admitted.insert(*group, index);
+                admitted.insert(*group, index);
             }
         }
-        if self.admitted.len() == groups.len() {
-            self.locality = Locality::SharedSnapshot;
-        }
-        self.is_shared_snapshot()
+        (admitted.len() == groups.len()).then_some(admitted)
     }
 
-    /// Whether a partition has to be read.
-    pub(crate) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
-        !self.is_shared_snapshot()
-            || !self.manager.router.reads.finds_nothing(partition, question, self.timestamp)
+    fn shared_state(&self) -> MutexGuard<'_, SnapshotState> {
+        self.shared_snapshot.0.lock().expect("no holder of this lock panics")
     }
 }

@@ -19,6 +19,12 @@ use kotoba_consensus::{
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{CLOSED, ChangeQuery, Entities, Quota, ReadOp, ReadRequest, ReadResponse};
+use kotoba_isolation::{
+    Supervisor,
+    memory::LARGE_ENCODED_BYTES,
+    read_set::validation::FIRST_PAGE_CHANGES,
+    reader::{AdmittedRead, Answer, PartitionRead, ReadOptions, Replicas},
+};
 use kotoba_node::{
     handle::{Admission, GroupHint, RequestError, of_request},
     probe::{self, Step},
@@ -32,16 +38,15 @@ use kotoba_rpc::{
     wire::errors,
 };
 use kotoba_runtime::left;
-use kotoba_txn::{Attempt, LeaderWindow, Timestamp};
+use kotoba_txn::{LeaderWindow, Timestamp};
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use super::{fan_out::FanOut, requests::PartitionRead};
+use super::fan_out::FanOut;
 use crate::{
     TransactionManager,
     calls::{self, Call, Reply},
-    supervision::{activity::Activity, reservation::LARGE_ENCODED_BYTES},
     timestamp::leader_window,
 };
 
@@ -58,25 +63,6 @@ const WIDE_NODES: usize = 4;
 /// Threads that one request keeps busy.
 const THREADS: usize = 4;
 
-/// The options that all reads of a batch share.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadOptions {
-    pub(crate) timestamp: Timestamp,
-    /// Validation only compares versions, and needs no blocks.
-    pub(crate) wants_blocks: bool,
-    /// `None` for a linearizable read, which must see all that was acknowledged so far, not only what is below the timestamp.
-    pub(crate) window: Option<LeaderWindow>,
-    pub(crate) replicas: Replicas,
-}
-
-/// Which replicas may serve a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replicas {
-    Leader,
-    /// Also this node's follower or learner, once it has applied the reader's admission index.
-    Any,
-}
-
 /// The memory of the responses to one request, which several threads fill.
 #[derive(Clone)]
 pub(crate) struct ResponseMemory(Arc<Mutex<Share>>);
@@ -85,13 +71,13 @@ impl ResponseMemory {
     /// Bytes that are charged at a time.
     const QUANTUM: usize = 16 << 10;
 
-    pub(crate) fn new(activity: &Activity) -> Self {
-        Self::up_to(activity, usize::MAX)
+    pub(crate) fn new(supervisor: &dyn Supervisor) -> Self {
+        Self::up_to(supervisor, usize::MAX)
     }
 
-    pub(crate) fn up_to(activity: &Activity, bytes_max: usize) -> Self {
-        let bytes_max = bytes_max.min(activity.statement_bytes_max);
-        Self(Arc::new(Mutex::new(Share::new(activity.pool.clone(), "a statement", bytes_max))))
+    pub(crate) fn up_to(supervisor: &dyn Supervisor, bytes_max: usize) -> Self {
+        let bytes_max = bytes_max.min(supervisor.statement_bytes_max());
+        Self(Arc::new(Mutex::new(Share::new(supervisor.pool().clone(), "a statement", bytes_max))))
     }
 
     pub(super) fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
@@ -105,24 +91,12 @@ impl ResponseMemory {
     }
 }
 
-/// A read request, with the reader's admission index and the transactions that it ignores.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct AdmittedRead {
-    pub(crate) ask: PartitionRead,
-    /// The admission index. 0: the reader is not admitted yet.
-    pub(crate) admitted: Index,
-    pub(crate) ignored: Vec<Attempt>,
-}
-
 /// What a request to another node is expected to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseSize {
     Small,
     Any,
 }
-
-/// A read response, with the admission index from which on a replica returns it.
-pub(super) type Answer = Result<(Index, ReadResponse), ClusterError>;
 
 /// Encodes and decodes the [`ReadRequest`]s of a batch. Most share their predecessor's operation, which may be large.
 #[derive(Default)]
@@ -168,70 +142,66 @@ impl Codec {
     }
 }
 
-impl AdmittedRead {
-    /// An estimate of the rows that the request will read.
-    fn rows(&self) -> usize {
-        match &*self.ask.question {
-            ReadOp::Record(_) => 1,
-            ReadOp::NumericIds(query) => query.rows(),
-            ReadOp::Conflicts(query) if self.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
-            ReadOp::Changes(ChangeQuery { entities: Entities::All, .. }) => 4,
-            ReadOp::Nodes(named) | ReadOp::Edges(named) => named.len(),
-            ReadOp::NodesLike(filters)
-                if filters.iter().all(|filter| !filter.labels.is_empty() && !filter.equal.is_empty()) =>
-            {
-                filters.len() * RANGE_ROWS
-            }
-            ReadOp::Out(ends) => ends.nodes.len() * RANGE_ROWS * 4,
-            _ => ROWS_IN_PLACE + 1,
+/// An estimate of the rows that the request will read.
+fn estimated_rows(read: &AdmittedRead) -> usize {
+    match &*read.ask.question {
+        ReadOp::Record(_) => 1,
+        ReadOp::NumericIds(query) => query.rows(),
+        ReadOp::Conflicts(query) if read.ask.after.is_none() => 4 + query.reads.predicates.len() / 16,
+        ReadOp::Candidates(_) if read.ask.limit <= FIRST_PAGE_CHANGES => 4,
+        ReadOp::Changes(ChangeQuery { entities: Entities::All, .. }) => 4,
+        ReadOp::Nodes(named) | ReadOp::Edges(named) => named.len(),
+        ReadOp::NodesLike(filters)
+            if filters.iter().all(|filter| !filter.labels.is_empty() && !filter.equal.is_empty()) =>
+        {
+            filters.len() * RANGE_ROWS
         }
+        ReadOp::Out(ends) => ends.nodes.len() * RANGE_ROWS * 4,
+        _ => ROWS_IN_PLACE + 1,
     }
+}
 
-    /// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
-    pub(super) fn is_selective(&self) -> bool {
-        let is_hop = matches!(&*self.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
-        self.ask.after.is_none() && (is_hop || self.rows() <= ROWS_IN_PLACE)
-    }
+/// Whether the response is likely to be small: it is the first page of a search by identity, value or endpoint.
+pub(super) fn is_selective(read: &AdmittedRead) -> bool {
+    let is_hop = matches!(&*read.ask.question, ReadOp::In(ends) if ends.nodes.len() <= RANGE_ROWS);
+    read.ask.after.is_none() && (is_hop || estimated_rows(read) <= ROWS_IN_PLACE)
+}
 
-    /// Whether most partitions have no results, which their leaders know from memory.
-    fn is_pruned(&self) -> bool {
-        match &*self.ask.question {
-            ReadOp::NodesLike(filters) => filters.iter().any(|filter| !filter.equal.is_empty()),
-            question => matches!(question, ReadOp::In(_) | ReadOp::Names { .. }),
-        }
+/// Whether most partitions have no results, which their leaders know from memory.
+fn is_pruned(read: &AdmittedRead) -> bool {
+    match &*read.ask.question {
+        ReadOp::NodesLike(filters) => filters.iter().any(|filter| !filter.equal.is_empty()),
+        question => matches!(question, ReadOp::In(_) | ReadOp::Names { .. }),
     }
+}
 
-    fn answer(
-        self,
-        reads: &dyn LocalReads,
-        reading: ReadOptions,
-        page_bytes: usize,
-        reserve: &dyn Fn(usize) -> Result<(), ClusterError>,
-    ) -> Answer {
-        let Self { ask: PartitionRead { partition, question, after, until, limit }, admitted, ignored } =
-            self;
-        let look = ReadRequest {
-            timestamp: reading.timestamp,
-            admitted,
-            question: &*question,
-            after,
-            until,
-            limit,
-            ignored,
-        };
-        let (uncharged, refusal) = (Cell::new(0), OnceCell::new());
-        let reserve = &|bytes| {
-            uncharged.set(uncharged.get() + bytes);
-            uncharged.get() < ResponseMemory::QUANTUM
-                || reserve(uncharged.take()).map_err(|error| refusal.set(error)).is_ok()
-        };
-        let looked = reads.look(
-            partition,
-            &look,
-            Quota { page_bytes, wants_blocks: reading.wants_blocks, reserve },
-        )?;
-        refusal.into_inner().map_or(Ok((admitted, looked)), Err)
-    }
+fn serve_read(
+    read: AdmittedRead,
+    reads: &dyn LocalReads,
+    reading: ReadOptions,
+    page_bytes: usize,
+    reserve: &dyn Fn(usize) -> Result<(), ClusterError>,
+) -> Answer {
+    let AdmittedRead { ask: PartitionRead { partition, question, after, until, limit }, admitted, ignored } =
+        read;
+    let look = ReadRequest {
+        timestamp: reading.timestamp,
+        admitted,
+        question: &*question,
+        after,
+        until,
+        limit,
+        ignored,
+    };
+    let (uncharged, refusal) = (Cell::new(0), OnceCell::new());
+    let reserve = &|bytes| {
+        uncharged.set(uncharged.get() + bytes);
+        uncharged.get() < ResponseMemory::QUANTUM
+            || reserve(uncharged.take()).map_err(|error| refusal.set(error)).is_ok()
+    };
+    let looked =
+        reads.look(partition, &look, Quota { page_bytes, wants_blocks: reading.wants_blocks, reserve })?;
+    refusal.into_inner().map_or(Ok((admitted, looked)), Err)
 }
 
 impl TransactionManager {
@@ -261,7 +231,7 @@ impl TransactionManager {
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
         let is_learner = || self.router.handle.meta().duty_of(self.peer()) == Some(Duty::Learn);
         let group = Some(read.ask.partition.group())
-            .filter(|_| read.admitted > Index::ZERO && (!read.is_pruned() || is_learner()))?;
+            .filter(|_| read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))?;
         let replica = self.router.handle.hint(group)?;
         let has_applied = replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(M353);
         (has_applied && !replica.leads() && self.router.routing.keeps_up(group)).then_some(replica)
@@ -314,8 +284,7 @@ impl TransactionManager {
                 routes.entry(*leader).or_default().push(visit);
             }
         }
-        let is_wide = routes.len() >= bound!(WIDE_NODES, 2)
-            && routes.values().flatten().all(AdmittedRead::is_selective);
+        let is_wide = routes.len() >= bound!(WIDE_NODES, 2) && routes.values().flatten().all(is_selective);
         let _permit = if is_wide && attempt == 0 { Some(self.batch_gate.enter().await) } else { None };
         let asking = routes.into_iter().map(|(peer, visits)| async move {
             let answers = match peer == self.peer() {
@@ -438,7 +407,7 @@ impl TransactionManager {
         let page_bytes =
             (self.budget.page_bytes() / open.len().max(1)).clamp(ResponseMemory::QUANTUM, ANSWER_BYTES_MAX);
         // This thread may be the driver's.
-        let is_short = open.iter().map(|(_, visit)| visit.rows()).sum::<usize>() <= ROWS_IN_PLACE
+        let is_short = open.iter().map(|(_, visit)| estimated_rows(visit)).sum::<usize>() <= ROWS_IN_PLACE
             && !open
                 .iter()
                 .any(|(_, visit)| reads.may_scan_long(visit.ask.partition, Some(&visit.ask.question)));
@@ -455,7 +424,7 @@ impl TransactionManager {
             };
             open.retain(|(place, visit)| {
                 if bytes.get() <= bound!(BYTES_IN_PLACE, 500) {
-                    answers[*place] = visit.clone().answer(&**reads, reading, page_bytes, &reserve);
+                    answers[*place] = serve_read(visit.clone(), &**reads, reading, page_bytes, &reserve);
                 }
                 bytes.get() > bound!(BYTES_IN_PLACE, 500)
             });
@@ -470,7 +439,7 @@ impl TransactionManager {
                 let reserve = |bytes| memory.hold(bytes);
                 share
                     .into_iter()
-                    .map(|(_, visit)| visit.answer(&*reads, reading, page_bytes, &reserve))
+                    .map(|(_, visit)| serve_read(visit, &*reads, reading, page_bytes, &reserve))
                     .collect()
             })
         });
@@ -523,7 +492,7 @@ impl TransactionManager {
                 && let Some(visit) = visits.next()
             {
                 let partition = visit.ask.partition.0;
-                if !may_call || !visit.is_selective() {
+                if !may_call || !is_selective(&visit) {
                     size = ResponseSize::Any;
                 }
                 let look = codec.write(visit, reading.timestamp).expect("plain data always encodes");
@@ -592,7 +561,7 @@ impl TransactionManager {
     ) -> BoxFuture<'_, Result<v1::LookResponse, ClusterError>> {
         Box::pin(async move {
             let (window, memory) =
-                (leader_window::read(request.metadata()), ResponseMemory::new(&self.internal_activity()));
+                (leader_window::read(request.metadata()), ResponseMemory::new(&*self.internal_activity()));
             self.answer_within(request.into_inner(), window, &memory).await
         })
     }
@@ -672,6 +641,8 @@ pub(crate) fn read_answer(answer: &v1::LookAnswer) -> Answer {
 
 #[cfg(test)]
 mod tests {
+    use kotoba_txn::Attempt;
+
     use kotoba_graph::mvcc::Until;
 
     use super::*;

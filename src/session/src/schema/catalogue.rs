@@ -3,6 +3,9 @@
 //! A constraint enters the catalogue, and from then on coordinators check it. Then every partition logs it, and rejects unchecked
 //! writes. When all earlier intents are resolved, one snapshot scan shows whether it holds. Each step is idempotent, so the meta
 //! group's leader resumes where a coordinator has died.
+//!
+//! A unique key is dropped in two steps, because seeks rely on it. It first retires: every partition logs that and so refuses the
+//! transactions that have relied on it, and then admits a fresh timestamp. Only then may duplicates be written, above all those snapshots.
 
 use std::{
     sync::{Arc, Weak},
@@ -15,18 +18,21 @@ use kotoba_consensus::{
     placement::{PartitionId, Register},
     raft::GroupId,
 };
+use kotoba_graph::mvcc::ReadOp;
+use kotoba_isolation::errors::failure;
 use kotoba_node::probe::Step;
 use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::catalogue::{Catalogue, Rule},
+    types::{
+        catalogue::{Catalogue, Rule},
+        schema_history::SchemaHistory,
+    },
 };
 use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::sleep;
 
-use kotoba_rpc::types::schema_history::SchemaHistory;
-
-use crate::{PAUSE, TransactionManager, statement::graph::failure};
+use crate::{PAUSE, TransactionManager};
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -178,8 +184,8 @@ impl TransactionManager {
     async fn establish(self: &Arc<Self>, rule: &Rule) -> Result<(), ClusterError> {
         self.spread().await?;
         let mut snapshot = self.begin().await?;
-        snapshot.only_reads();
-        let broken = snapshot.first_breach(rule.kind(), &rule.index()).await?;
+        snapshot.core.only_reads();
+        let broken = snapshot.core.first_breach(rule.kind(), &rule.index()).await?;
         let deciding = self.change_catalogue(|catalogue| match broken {
             Some(_) => catalogue.remove(|known| known == rule),
             None => catalogue
@@ -189,7 +195,7 @@ impl TransactionManager {
                 .for_each(|known| known.is_ready = true),
         });
         // Another node may have decided first, on another snapshot.
-        if deciding.await?.constraints().any(|known| known.since == rule.since) {
+        if deciding.await?.rules.iter().any(|known| known.since == rule.since) {
             return Ok(());
         }
         self.spread().await?;
@@ -202,9 +208,20 @@ impl TransactionManager {
         Err(broken.unwrap_or_else(dropped))
     }
 
-    /// Tells all partitions of the constraints, and waits for transactions that knew nothing of them.
-    async fn spread(&self) -> Result<(), ClusterError> {
+    /// Puts the catalogue into force, and completes the drops of unique keys.
+    async fn spread(self: &Arc<Self>) -> Result<(), ClusterError> {
         let catalogue = self.catalogue()?;
+        self.define_everywhere(&catalogue).await?;
+        if catalogue.retiring.is_empty() {
+            return Ok(());
+        }
+        let mut reader = Box::pin(self.begin()).await?.core;
+        reader.ask(reader.everywhere(ReadOp::Nodes(Vec::new()))).await?;
+        self.define_everywhere(&self.change_catalogue(|now| now.retire(&catalogue.retiring)).await?).await
+    }
+
+    /// Tells all partitions of the constraints, and waits for transactions that knew nothing of them.
+    async fn define_everywhere(&self, catalogue: &Catalogue) -> Result<(), ClusterError> {
         if catalogue.spread == catalogue.version {
             return Ok(());
         }

@@ -9,6 +9,12 @@ use std::{
 
 use kotoba_consensus::raft::{GroupMap, Index};
 use kotoba_graph::mvcc::{ChangeQuery, Entities, Filter, Found, ReadOp};
+use kotoba_isolation::{
+    Environment,
+    access::search::IndexContents,
+    reader::{Blocks, PartitionRead, View, partition_of},
+    values,
+};
 use kotoba_query::{
     EntityKind, SearchIndex, Share,
     search::{ChangeLog, EntityKey},
@@ -25,13 +31,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Contents, LocalIndex, Status};
-use crate::{
-    TransactionManager,
-    locks::resolver::partition_of,
-    read::requests::{PartitionRead, View},
-    statement::values,
-};
+use super::{LocalIndex, Status};
+use crate::TransactionManager;
 
 /// How often an index follows writes while no search asks, and how long changes wait for a commit.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -288,11 +289,12 @@ impl Indexer {
         let Round { timestamp, admitted, requests } =
             self.progress.round.as_mut().expect("a round is under way");
         let (timestamp, batch) = (*timestamp, Vec::from_iter(requests.iter().take(PAGES_MAX).cloned()));
-        let view = View { activity: &manager.internal_activity(), timestamp, committing: None, admitted };
-        let responses = manager.ask(&batch, view).await.map_err(|error| match error.code() {
-            ErrorCode::Expired => Interruption::Broken(error.what()),
-            _ => Interruption::Unavailable(error),
-        })?;
+        let view = View { supervisor: &*manager.internal_activity(), timestamp, committing: None, admitted };
+        let responses =
+            manager.read(&batch, view, Blocks::Wanted).await.map_err(|error| match error.code() {
+                ErrorCode::Expired => Interruption::Broken(error.what()),
+                _ => Interruption::Unavailable(error),
+            })?;
         let mut found = Vec::new();
         for response in responses {
             let request = requests.pop_front().expect("each response has its request");
@@ -345,7 +347,7 @@ impl Indexer {
         let changes = self.with_writer(manager, is_large, put_all).await?;
         self.add_uncommitted(changes.iter().filter(|(_, is_reindexed)| *is_reindexed).count());
         self.set_status(|status| {
-            if let Some(Contents { log, .. }) = &mut status.contents {
+            if let Some(IndexContents { log, .. }) = &mut status.contents {
                 changes.into_iter().for_each(|(key, is_reindexed)| log.record(key, is_reindexed));
             }
         });
@@ -374,13 +376,13 @@ impl Indexer {
         self.local.status.send_modify(|status| {
             let mut log = status.contents.take().map_or_else(|| ChangeLog::new(timestamp), |old| old.log);
             ended.into_iter().for_each(|ended| log.end_round(ended));
-            let contents = Some(Contents { reader, timestamp, log });
+            let contents = Some(IndexContents { reader, timestamp, log });
             *status = Status { contents, busy_since: None, is_unavailable: false, is_linking };
         });
         Ok(())
     }
 
-    fn publish(&self, change: impl FnOnce(&mut Contents)) {
+    fn publish(&self, change: impl FnOnce(&mut IndexContents)) {
         self.local.status.send_modify(|status| {
             status.busy_since = None;
             if let Some(contents) = &mut status.contents {

@@ -16,13 +16,12 @@ use std::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 
-use kotoba_query::{
-    EntityKind, NodeFilter, Pool, Read, SearchIndex,
-    search::{ChangeLog, EntityKey, IndexReader, SearchView},
-};
+use kotoba_isolation::{Locality, ReadSnapshot, access::search::IndexContents};
+use kotoba_query::{Pool, SearchIndex, search::SearchView};
 use kotoba_runtime::left;
 use kotoba_search::{self as search, IndexDirectory};
 use kotoba_txn::Timestamp;
@@ -31,7 +30,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Locality, Transaction, TransactionManager};
+use super::{Transaction, TransactionManager};
 
 /// How long a search waits for a round or a build, from the beginning of that. Then it scans.
 const WAIT: Duration = Duration::from_secs(10);
@@ -63,21 +62,13 @@ struct LocalIndex {
 
 #[derive(Debug, Default)]
 struct Status {
-    contents: Option<Contents>,
+    contents: Option<IndexContents>,
     /// When the work began that the indexer is busy with.
     busy_since: Option<Instant>,
     /// The indexer has failed or stopped, so waiting is in vain.
     is_unavailable: bool,
     /// The HNSW graph lacks vectors.
     is_linking: bool,
-}
-
-#[derive(Debug)]
-struct Contents {
-    reader: Arc<dyn IndexReader>,
-    /// The timestamp of the snapshot that the reader equals.
-    timestamp: Timestamp,
-    log: ChangeLog<Timestamp>,
 }
 
 impl SearchService {
@@ -109,25 +100,23 @@ impl LocalIndex {
         });
     }
 
-    /// The index for a reader whose snapshot is the same at all timestamps from `lowest` to `own`.
-    async fn view(&self, lowest: Timestamp, own: Timestamp, wait: Duration) -> Option<SearchView> {
+    async fn view(&self, snapshot: &ReadSnapshot) -> Option<SearchView> {
+        let wait = if snapshot.locality() == Locality::Closed { CLOSED_WAIT } else { WAIT };
         let (mut status, began) = (self.status.subscribe(), Instant::now());
         loop {
             let until = {
                 let status = status.borrow_and_update();
-                if let Some(Contents { reader, timestamp, log }) = &status.contents
-                    && log.through() >= lowest
-                    && log.reaches(*timestamp)
+                if let Some(Poll::Ready(view)) =
+                    status.contents.as_ref().map(|contents| contents.view(snapshot))
                 {
-                    let changed = log.differences(*timestamp, own.min(log.through()))?;
-                    return Some(SearchView { reader: Arc::clone(reader), changed });
+                    return view;
                 }
                 if status.is_unavailable {
                     return None;
                 }
                 status.busy_since.unwrap_or(began).min(began) + wait
             };
-            self.ask_for(own);
+            self.ask_for(snapshot.timestamp());
             timeout(left(until), status.changed()).await.ok()?.ok()?;
         }
     }
@@ -147,6 +136,20 @@ impl TransactionManager {
         self.search.built_after.load(Ordering::Acquire) >= erased.0
     }
 
+    pub(crate) async fn view_of(
+        &self,
+        index: &SearchIndex,
+        snapshot: Option<&ReadSnapshot>,
+    ) -> Option<SearchView> {
+        let view = match self.local_index(index).zip(snapshot) {
+            Some((local, snapshot)) => local.view(snapshot).await,
+            None => None,
+        };
+        let metrics = &self.router.handle.shared.metrics.search;
+        if view.is_some() { &metrics.hits } else { &metrics.misses }.inc();
+        view
+    }
+
     fn local_index(&self, index: &SearchIndex) -> Option<Arc<LocalIndex>> {
         let id = search::is_supported(index.kind).then(|| self.index_id(index))?;
         let add = || {
@@ -158,56 +161,9 @@ impl TransactionManager {
 }
 
 impl Transaction {
-    /// A view of an index at the transaction's snapshot. All that the index covers enters the read set, which excludes phantoms.
-    pub(super) async fn view_of(&mut self, index: &SearchIndex) -> Option<SearchView> {
-        let wait = if self.locality == Locality::Closed { CLOSED_WAIT } else { WAIT };
-        // A transaction that began below feature level 9 validates results, not keys.
-        let may_use_index = self.reads.repeated.is_none() && !self.reads_past();
-        let view = match self.manager.local_index(index).filter(|_| may_use_index) {
-            Some(local) => local.view(self.lowest_equal_timestamp(), self.timestamp, wait).await,
-            None => None,
-        };
-        let metrics = &self.manager.router.handle.shared.metrics.search;
-        if view.is_some() { &metrics.hits } else { &metrics.misses }.inc();
-        let mut view = view?;
-        if !mutant!(M373) {
-            view.changed.extend(self.written_keys(index));
-        }
-        view.changed.sort_unstable();
-        view.changed.dedup();
-        if !self.is_read_only() && !mutant!(M371) {
-            match index.entity {
-                EntityKind::Relationship => self.record_projected(Read::Relationships(index.labels.clone())),
-                EntityKind::Node => index.labels.iter().for_each(|label| {
-                    let filter = NodeFilter { labels: vec![Arc::clone(label)], equal: Vec::new() };
-                    self.record_projected(Read::Nodes(filter));
-                }),
-            }
-        }
-        Some(view)
-    }
-
-    /// The entities in the write set that the index may have, or would have.
-    fn written_keys(&self, index: &SearchIndex) -> Vec<EntityKey> {
-        let writes = &self.write_set;
-        if index.entity == EntityKind::Node {
-            let nodes = writes.nodes.iter().filter(|(_, changed)| {
-                let mut labels = changed.now.iter().flat_map(|node| &node.labels);
-                changed.first.is_none() || labels.any(|label| index.labels.contains(label))
-            });
-            return nodes.map(|(id, _)| EntityKey::of_node(*id)).collect();
-        }
-        // Only a deleted relationship can lack its place, and that is not read.
-        let places = writes.edges.iter().map(|(id, changed)| (*id, changed.place.as_ref()));
-        let covered = places.filter(|(_, place)| place.is_none_or(|(_, kind)| index.labels.contains(kind)));
-        covered
-            .map(|(id, place)| EntityKey { id, source: place.map_or([0; 32], |(source, _)| *source) })
-            .collect()
-    }
-
     /// Returns when the indexes have reached the transaction's snapshot and are complete, or cannot be built.
     pub(super) async fn await_built(&mut self, indexes: &[SearchIndex]) {
-        let timestamp = self.timestamp;
+        let timestamp = self.core.timestamp();
         let is_over = |status: &Status| {
             let has_reached =
                 status.contents.as_ref().is_some_and(|contents| contents.timestamp >= timestamp);

@@ -7,6 +7,11 @@ use std::{
 };
 
 use kotoba_graph::Cid;
+use kotoba_isolation::{
+    ReadSnapshot,
+    errors::failure,
+    memory::{Cost, Purpose, Reservation},
+};
 use kotoba_query::{Context, DateTime, Error, Failure, Map, Share, Statement, Zone};
 use kotoba_rpc::{
     error::{CONFLICT, ClusterError, UNKNOWN_OUTCOME, of_statement},
@@ -17,20 +22,13 @@ use kotoba_txn::Timestamp;
 use tokio::time::Instant;
 
 use super::{
-    graph::failure,
     options::BeginOptions,
     results::{Buffer, Rows, Stream},
 };
-use crate::{
-    Scope, Transaction, TransactionManager, conflict, random_bytes,
-    supervision::{
-        activity::Activity,
-        reservation::{Cost, Purpose, Reservation},
-    },
-};
+use crate::{Transaction, TransactionManager, random_bytes, supervision::activity::Activity};
 
 /// How long a statement is repeated after its first conflict: as long as drivers repeat a transaction.
-const REPEATING: Duration = Duration::from_secs(30);
+pub(super) const REPEATING: Duration = Duration::from_secs(30);
 
 impl TransactionManager {
     /// Runs a statement as a transaction of its own, and again after a conflict.
@@ -53,18 +51,23 @@ impl TransactionManager {
         }
         let mut transaction = if statement.only_calls("dbms.transactions.") {
             // The statement reads no data, so it needs neither a new timestamp nor a quorum.
-            self.at(activity, self.known().max(terms.after.unwrap_or(Timestamp::ZERO)), None)
+            self.at(
+                activity,
+                ReadSnapshot::at(self.known().max(terms.after.unwrap_or(Timestamp::ZERO))),
+                None,
+            )
         } else {
             self.begin_on(activity, BeginOptions { only_reads: true, ..terms }, None).await?
         };
-        transaction.scope = Scope::Autocommit;
-        transaction.attach_projection(&statement).await?;
+        transaction.core.set_autocommit(true);
+        transaction.begin_statement(&statement).await?;
         drop(waiting);
         transaction.trace_statement(&parameters);
         let freshness = terms.freshness_of(&transaction);
         let cursor =
             activity.within(pin!(statement.run(transaction, parameters, context(activity)?))).await?;
-        let stream = Stream { cursor, activity: Arc::clone(activity), _plan_memory: plan_memory };
+        let stream =
+            Stream { cursor, activity: Arc::clone(activity), _plan_memory: plan_memory.map(Arc::new) };
         Ok((Rows::Streaming(Box::new(stream)), freshness))
     }
 
@@ -87,12 +90,12 @@ impl TransactionManager {
             if age.is_some() {
                 first_retry.get_or_insert_with(Instant::now);
             }
-            transaction.scope = Scope::Autocommit;
+            transaction.core.set_autocommit(true);
             if has_batches {
                 // Batches are transactions of their own, and this one only reads their input.
-                transaction.only_reads();
+                transaction.core.only_reads();
             }
-            transaction.attach_projection(statement).await?;
+            transaction.begin_statement(statement).await?;
             transaction.trace_statement(&parameters);
             age = Some(transaction.age());
             let running = pin!(async {
@@ -103,12 +106,9 @@ impl TransactionManager {
                 .await
             });
             let done = match activity.within(running).await {
-                Ok((buffer, _)) if terms.told.is_some_and(|told| told != buffer.summary.counters) => {
-                    return Err(failure(conflict()).into());
-                }
                 // Batches and changes of the schema are committed by now.
                 Ok((buffer, transaction))
-                    if transaction.write_set.is_empty() && transaction.deferred().is_empty() =>
+                    if transaction.core.write_set().is_empty() && transaction.deferred().is_empty() =>
                 {
                     Ok(buffer)
                 }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use kotoba_isolation::memory::LARGE_ENCODED_BYTES;
 use kotoba_query::{Error, Map, Monitor as _};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -31,10 +32,7 @@ use super::{
 };
 use crate::{
     Transaction, TransactionManager,
-    supervision::{
-        activity::{Abort, Activity},
-        reservation::LARGE_ENCODED_BYTES,
-    },
+    supervision::activity::{Abort, Activity},
 };
 
 /// Hashes of statements whose latest run was long. They skip the inline attempt.
@@ -144,14 +142,14 @@ impl Transaction {
     ) -> BoxFuture<'a, Result<Table, ClusterError>> {
         Box::pin(async move {
             if !self.manager.long_statements.contains(text) {
-                self.write_set.set_savepoint();
+                self.core.write_set_mut().set_savepoint();
                 let attempted = attempt(pin!(self.table(text, parameters.clone()))).await;
                 self.return_to_present();
                 if let Some(result) = attempted {
-                    self.write_set.release_savepoint();
+                    self.core.write_set_mut().release_savepoint();
                     return result.map_err(to_cluster_error);
                 }
-                self.write_set.roll_back_to_savepoint();
+                self.core.write_set_mut().roll_back_to_savepoint();
             }
             // If this future is dropped, an empty and aborted transaction stays behind.
             let mut cancel = Cancel(Some(Arc::clone(&self.activity)));
@@ -182,11 +180,12 @@ impl Transaction {
         let result = {
             let running = pin!(async {
                 let (statement, _plan_memory) = self.manager.prepare(&activity, text)?;
-                self.attach_projection(&statement).await?;
-                if let Some(buffer) = self.run_contended(&statement, &parameters).await? {
+                self.begin_statement(&statement).await?;
+                let context = context(&activity)?;
+                if let Some(buffer) = self.run_contended(&statement, &parameters, &context).await? {
                     return Ok(buffer.into_table());
                 }
-                let cursor = statement.run(&mut *self, parameters, context(&activity)?).await?;
+                let cursor = statement.run(&mut *self, parameters, context).await?;
                 Ok(Buffer::fill(cursor, &activity).await?.0.into_table())
             });
             activity.within(running).await

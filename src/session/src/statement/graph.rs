@@ -3,52 +3,28 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use kotoba_isolation::{
+    Locality,
+    commit::CommitError,
+    errors::{failure, read_failure},
+};
 use kotoba_node::probe::{self, Event};
 use kotoba_query::{
     Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, GraphProcedure,
-    Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, Projection, Read,
-    Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex, TemporaryFiles, Termination,
-    TransactionInfo, Unread, UserCommand, UserInfo, Value, scan_for_ids, search::SearchView,
+    Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, PreciseGraph,
+    Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
+    TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, search::SearchView,
 };
 use kotoba_rpc::{
-    error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME, statement_code},
+    error::{ErrorCode, UNKNOWN_OUTCOME},
     types::{Role, resources::NoProjection},
 };
 use kotoba_runtime::sleep_until;
 use tokio::time::timeout;
 
-use super::values::to_properties;
-use crate::{
-    Access, Locality, Scope, Transaction,
-    commit::{blocks::check_names, prepare::CommitError},
-    read::requests::Blocks,
-    supervision::reservation::{Cost, Purpose, Reservation},
-};
-
-/// Converts an error to the failure that a driver gets.
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-pub fn failure(error: ClusterError) -> Failure {
-    Failure { code: statement_code(&error), message: error.to_string() }
-}
-
-/// The failure of a read, where only memory can be exceeded.
-fn read_failure(error: ClusterError) -> Failure {
-    match error.code() {
-        ErrorCode::TooLarge => Failure { code: Error::MEMORY, message: error.what().to_string() },
-        _ => failure(error),
-    }
-}
+use crate::Transaction;
 
 impl Transaction {
-    /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.
-    fn shrink_pages(&mut self, error: ClusterError) -> Result<(), Failure> {
-        if error.code() != ErrorCode::TooLarge || self.page_shift >= 12 {
-            return Err(read_failure(error));
-        }
-        self.page_shift += 3;
-        Ok(())
-    }
-
     async fn change_catalogue<T>(&self, change: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
         self.activity.begin_effect()?;
         self.activity.set_changing_schema(true);
@@ -60,10 +36,10 @@ impl Transaction {
 
     /// Ends a batch of `IN TRANSACTIONS`, and begins the next. Returns whether it has committed.
     async fn next_batch(&mut self, commits: bool) -> Result<bool, Failure> {
-        if !self.is_autocommit() {
+        if !self.core.is_autocommit() {
             return Err(Failure::no_batches());
         }
-        let (age, previous) = (self.age(), self.attempt);
+        let (age, previous) = (self.age(), self.core.attempt());
         let (input, outcome) = match (self.input.take(), Box::new(self.take())) {
             (None, first) => (first, Ok(true)),
             (Some(input), _) if !commits => (input, Ok(false)),
@@ -87,19 +63,15 @@ impl Transaction {
                 _ => failure(error),
             }
         })?;
-        (self.scope, self.access, self.input) = (Scope::Autocommit, Access::Writing, Some(input));
-        probe::trace(Event::NextBatch { previous, attempt: self.attempt, start_ts: self.timestamp });
+        self.core.set_autocommit(true);
+        self.core.expect_writes();
+        self.input = Some(input);
+        probe::trace(Event::NextBatch {
+            previous,
+            attempt: self.core.attempt(),
+            start_ts: self.core.timestamp(),
+        });
         outcome
-    }
-
-    /// Reserves memory for converting values to their stored form.
-    fn conversion_memory<'a>(
-        &self,
-        values: impl IntoIterator<Item = &'a Value>,
-    ) -> Result<Reservation, Failure> {
-        let mut memory = Reservation::new(&self.activity, Purpose::Property);
-        memory.add_values(values, Cost::CONVERSION)?;
-        memory.before_use().map(|()| memory)
     }
 }
 
@@ -109,18 +81,162 @@ impl Graph for Transaction {
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> Result<Page<Arc<Node>>, Failure> {
-        let _memory = self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
-        loop {
-            match self.nodes_like(filter, after).await {
-                Ok(page) => return Ok(page),
-                Err(error) => self.shrink_pages(error)?,
-            }
-        }
+        self.core.scan_nodes(filter, after).await
+    }
+
+    fn projection(&self) -> Option<Arc<Projection>> {
+        self.core.projection()
+    }
+
+    fn want_indexes(&self, keys: &[IndexKey]) {
+        self.core.want_indexes(keys);
+    }
+
+    fn records_reads(&self) -> bool {
+        self.core.records_reads()
+    }
+
+    fn record_read(&mut self, read: Read) {
+        self.core.record_read(read);
+    }
+
+    fn pool(&self) -> Pool {
+        self.core.pool()
+    }
+
+    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
+        self.core.monitor()
+    }
+
+    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
+        self.core.pending_deletes()
+    }
+
+    fn expect_changes(&mut self) {
+        self.core.expect_changes();
+    }
+
+    async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
+        self.core.find_nodes(filters).await
+    }
+
+    async fn scan_relationships(
+        &mut self,
+        kinds: &[Arc<str>],
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        self.core.scan_relationships(kinds, after).await
+    }
+
+    async fn scan_relationships_without(
+        &mut self,
+        kinds: &[Arc<str>],
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Arc<Relationship>>, Failure> {
+        self.core.scan_relationships_without(kinds, unread, after).await
+    }
+
+    async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
+        self.core.nodes(ids).await
+    }
+
+    async fn relationships(
+        &mut self,
+        ids: &[RelationshipId],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        self.core.relationships(ids).await
+    }
+
+    async fn relationships_from(
+        &mut self,
+        ids: &[(NodeId, RelationshipId)],
+    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
+        self.core.relationships_from(ids).await
+    }
+
+    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
+        self.core.numeric_ids(entities).await
+    }
+
+    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
+        self.core.seek_numeric_ids(kind, ids).await
+    }
+
+    async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
+        self.core.expand(expansion, after).await
+    }
+
+    async fn expand_without(
+        &mut self,
+        expansion: &Expansion,
+        unread: Unread,
+        after: Option<&[u8]>,
+    ) -> Result<Page<Hop>, Failure> {
+        self.core.expand_without(expansion, unread, after).await
+    }
+
+    async fn create_node(
+        &mut self,
+        labels: BTreeSet<Arc<str>>,
+        properties: Map,
+    ) -> Result<Arc<Node>, Failure> {
+        self.core.create_node(labels, properties).await
+    }
+
+    async fn create_relationship(
+        &mut self,
+        kind: Arc<str>,
+        start: NodeId,
+        end: NodeId,
+        properties: Map,
+    ) -> Result<Arc<Relationship>, Failure> {
+        self.core.create_relationship(kind, start, end, properties).await
+    }
+
+    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
+        self.core.set_node(node).await
+    }
+
+    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
+        self.core.set_relationship(relationship).await
+    }
+
+    fn expect_deletion(&mut self, relationship: &Relationship) {
+        self.core.expect_deletion(relationship);
+    }
+
+    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
+        self.core.delete_relationship(id).await
+    }
+
+    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.core.delete_node(id).await
+    }
+
+    async fn schema(&mut self) -> Result<Schema, Failure> {
+        self.core.schema().await
+    }
+
+    async fn contents(&mut self) -> Result<Schema, Failure> {
+        self.core.contents().await
+    }
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
+        self.core.search_indexes()
+    }
+
+    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
+        self.core.search_view(index).await
+    }
+
+    fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
+        self.core.precise()
     }
 
     fn is_spread(&self) -> bool {
         let manager = &self.manager;
-        match self.locality {
+        match self.core.snapshot().locality() {
             Locality::SharedSnapshot => false,
             Locality::Closed => !manager.partitions().all(|partition| manager.holds(partition)),
             Locality::Distributed => {
@@ -141,7 +257,7 @@ impl Graph for Transaction {
         loop {
             match self.nodes_through(labels, fragment, after).await {
                 Ok(page) => return Ok(page),
-                Err(error) => self.shrink_pages(error)?,
+                Err(error) => self.core.shrink_pages(error)?,
             }
         }
     }
@@ -152,27 +268,11 @@ impl Graph for Transaction {
         self.manager.estimate(counted)
     }
 
-    fn projection(&self) -> Option<Arc<Projection>> {
-        self.current_projection()
-    }
-
     fn why_no_projection(&self) -> Option<&'static str> {
         self.manager
             .why_no_projection()
-            .filter(|_| self.current_projection().is_none())
+            .filter(|_| self.core.projection().is_none())
             .map(NoProjection::reason)
-    }
-
-    fn want_indexes(&self, keys: &[IndexKey]) {
-        self.manager.projection.want_indexes(keys);
-    }
-
-    fn records_reads(&self) -> bool {
-        !self.is_read_only()
-    }
-
-    fn record_read(&mut self, read: Read) {
-        self.record_projected(read);
     }
 
     fn temporary_files(&self) -> Option<Arc<dyn TemporaryFiles>> {
@@ -187,18 +287,6 @@ impl Graph for Transaction {
         self.is_name_used(kind, name).await
     }
 
-    fn pool(&self) -> Pool {
-        self.activity.pool.clone()
-    }
-
-    fn monitor(&self) -> Option<Arc<dyn Monitor>> {
-        Some(self.activity.clone())
-    }
-
-    fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>> {
-        Some(self.write_set.pending_deletes_mut())
-    }
-
     async fn transactions(&mut self) -> Result<Vec<TransactionInfo>, Failure> {
         Ok(self.manager.list(&self.activity.client.login).await)
     }
@@ -208,11 +296,6 @@ impl Graph for Transaction {
         Ok(self.manager.terminate(ids, &self.activity.client.login).await)
     }
 
-    fn expect_changes(&mut self) {
-        self.expect_writes();
-        self.expect_no_projection();
-    }
-
     async fn sleep(&mut self, duration: Duration) -> Result<(), Failure> {
         sleep_until(tokio::time::Instant::now().checked_add(duration)).await;
         Ok(())
@@ -220,12 +303,12 @@ impl Graph for Transaction {
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
         let defers_uniqueness = self.activity.client.defers_uniqueness;
-        if self.is_autocommit()
+        if self.core.is_autocommit()
             || defers_uniqueness.or_cluster(|| self.manager.settings().defers_uniqueness())
         {
             return Ok(());
         }
-        Box::pin(self.check_statement()).await.map_err(failure)
+        Box::pin(self.core.check_statement()).await.map_err(failure)
     }
 
     async fn commit_batch(&mut self) -> Result<bool, Failure> {
@@ -247,144 +330,6 @@ impl Graph for Transaction {
         }
     }
 
-    async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
-        for filter in filters {
-            // Filters are converted one at a time.
-            self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
-        }
-        self.nodes_like_each(filters).await.map_err(read_failure)
-    }
-
-    async fn scan_relationships(
-        &mut self,
-        kinds: &[Arc<str>],
-        after: Option<&[u8]>,
-    ) -> Result<Page<Arc<Relationship>>, Failure> {
-        self.scan_relationships_without(kinds, Unread::default(), after).await
-    }
-
-    async fn scan_relationships_without(
-        &mut self,
-        kinds: &[Arc<str>],
-        unread: Unread,
-        after: Option<&[u8]>,
-    ) -> Result<Page<Arc<Relationship>>, Failure> {
-        loop {
-            match self.find_edges(kinds, Blocks::unless(unread.properties), after).await {
-                Ok(page) => return Ok(page),
-                Err(error) => self.shrink_pages(error)?,
-            }
-        }
-    }
-
-    async fn nodes(&mut self, ids: &[NodeId]) -> Result<Vec<Option<Arc<Node>>>, Failure> {
-        self.nodes_named(ids).await.map_err(read_failure)
-    }
-
-    async fn relationships(
-        &mut self,
-        ids: &[RelationshipId],
-    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
-        self.edges_named(&Vec::from_iter(ids.iter().map(|id| (None, *id)))).await.map_err(read_failure)
-    }
-
-    async fn relationships_from(
-        &mut self,
-        ids: &[(NodeId, RelationshipId)],
-    ) -> Result<Vec<Option<Arc<Relationship>>>, Failure> {
-        let ids = Vec::from_iter(ids.iter().map(|(source, id)| (Some(*source), *id)));
-        self.edges_named(&ids).await.map_err(read_failure)
-    }
-
-    async fn numeric_ids(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, Failure> {
-        self.ids_of(entities).await.map_err(read_failure)
-    }
-
-    async fn seek_numeric_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Failure> {
-        if !self.has_allocated_ids() {
-            return Box::pin(scan_for_ids(self, kind, ids)).await;
-        }
-        self.with_ids(kind, ids).await.map_err(read_failure)
-    }
-
-    async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
-        self.expand_without(expansion, Unread::default(), after).await
-    }
-
-    async fn expand_without(
-        &mut self,
-        expansion: &Expansion,
-        unread: Unread,
-        after: Option<&[u8]>,
-    ) -> Result<Page<Hop>, Failure> {
-        loop {
-            match self.hops(expansion, unread, after).await {
-                Ok(page) => return Ok(page),
-                Err(error) => self.shrink_pages(error)?,
-            }
-        }
-    }
-
-    async fn create_node(
-        &mut self,
-        labels: BTreeSet<Arc<str>>,
-        properties: Map,
-    ) -> Result<Arc<Node>, Failure> {
-        let _memory = self.conversion_memory(properties.values())?;
-        let node = self.new_node(labels, properties).await.map_err(failure)?;
-        self.write_set.check("CREATE").map(|()| node)
-    }
-
-    async fn create_relationship(
-        &mut self,
-        kind: Arc<str>,
-        start: NodeId,
-        end: NodeId,
-        properties: Map,
-    ) -> Result<Arc<Relationship>, Failure> {
-        let _memory = self.conversion_memory(properties.values())?;
-        let edge = self.new_edge(kind, [start, end], properties, None).await.map_err(failure)?;
-        self.write_set.check("CREATE").map(|()| edge)
-    }
-
-    async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
-        let _memory = self.conversion_memory(node.properties.values())?;
-        to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
-        self.write_set.set_node(node);
-        self.write_set.check("SET")
-    }
-
-    async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
-        let _memory = self.conversion_memory(relationship.properties.values())?;
-        to_properties(&relationship.properties).map_err(failure)?;
-        self.write_set.set_edge(relationship);
-        self.write_set.check("SET")
-    }
-
-    fn expect_deletion(&mut self, relationship: &Relationship) {
-        self.write_set.locate(relationship);
-    }
-
-    async fn delete_relationship(&mut self, id: RelationshipId) -> Result<(), Failure> {
-        self.write_set.delete_edge(id);
-        self.write_set.check("DELETE")
-    }
-
-    async fn delete_node(&mut self, id: NodeId) -> Result<(), Failure> {
-        self.write_set.delete_node(id);
-        self.write_set.check("DELETE")
-    }
-
-    async fn schema(&mut self) -> Result<Schema, Failure> {
-        let indexes = self.manager.indexes().map_err(failure)?;
-        Ok(Schema { indexes, finds_any_value: true, ..Schema::default() })
-    }
-
-    async fn contents(&mut self) -> Result<Schema, Failure> {
-        let names = self.names().await.map_err(failure)?;
-        Ok(Schema { indexes: self.schema().await?.indexes, finds_any_value: true, ..names })
-    }
-
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Node, change))).await
     }
@@ -395,14 +340,6 @@ impl Graph for Transaction {
 
     async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
         self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Relationship, change))).await
-    }
-
-    fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        Ok(self.manager.catalogue().map_err(failure)?.search_indexes)
-    }
-
-    async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
-        Ok(Box::pin(self.view_of(index)).await)
     }
 
     async fn await_search_indexes(

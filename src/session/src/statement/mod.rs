@@ -4,21 +4,21 @@
 //! |---|---|
 //! | `session` | a client's explicit transaction and open results |
 //! | `autocommit` | a statement as its own transaction, with retries |
+//! | `replay` | runs an explicit transaction again after a conflict |
 //! | `embedded` | statements of the embedding application |
 //! | `options` | what a client asks of a transaction |
 //! | `planning` | the plan cache and cardinality estimates |
 //! | `graph` | the transaction as the query engine sees it |
 //! | `results` | streamed and buffered rows |
 //! | `spill` | temporary files |
-//! | `values` | conversion between stored blocks and query values |
 
 pub(crate) mod autocommit;
 pub(crate) mod embedded;
 pub mod graph;
 pub mod options;
 pub(crate) mod planning;
+mod replay;
 pub mod results;
 pub mod session;
 #[cfg(not(madsim))]
 pub mod spill;
-pub mod values;

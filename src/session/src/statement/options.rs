@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kotoba_query::{Counters, Failure, Statement};
+use kotoba_query::{Failure, Statement};
 use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 use kotoba_txn::Timestamp;
 
@@ -27,8 +27,6 @@ pub struct BeginOptions {
     pub max_staleness: Option<Duration>,
     /// The transaction reads the past, and is read-only.
     pub as_of: Option<PointInTime>,
-    /// The counters that the client got from an earlier run of the only statement. A rerun may commit only with the same counters.
-    pub told: Option<Counters>,
 }
 
 impl From<QueryOptions> for BeginOptions {
@@ -49,7 +47,7 @@ impl BeginOptions {
 
     /// What the client is told of a transaction's snapshot. Drivers replace their bookmarks with the new one, so it includes them.
     pub(crate) fn freshness_of(&self, transaction: &Transaction) -> Freshness {
-        let level = if transaction.is_read_only() { self.level } else { ReadLevel::Strong };
+        let level = if transaction.core.is_read_only() { self.level } else { ReadLevel::Strong };
         let bookmark = Bookmark(transaction.bookmark_timestamp().max(self.after.unwrap_or_default()).0);
         let mut freshness = Freshness::default();
         freshness.level = level;
@@ -80,7 +78,7 @@ impl BeginOptions {
 
     /// Refuses a bookmark that was never issued. There is nothing to wait for: a transaction sees all that was acknowledged.
     pub(crate) fn check_order(&self, transaction: &Transaction) -> Result<(), Failure> {
-        if self.after > Some(transaction.timestamp) {
+        if self.after > Some(transaction.core.timestamp()) {
             let message = "A bookmark names a transaction that this cluster has not had: begin without it.";
             return Err(Failure { code: INVALID_BOOKMARK, message: message.into() });
         }

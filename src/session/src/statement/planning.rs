@@ -11,20 +11,21 @@ use kotoba_base::{
     limits::{LABEL_BYTES_MAX, STATEMENT_BYTES_MAX},
 };
 use kotoba_graph::Kind;
+use kotoba_isolation::{
+    constraints::Constraints,
+    errors::failure,
+    memory::{Purpose, Reservation},
+};
 use kotoba_query::{Counted, EntityKind, Error, Index, Monitor as _, Share, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::Role,
+    types::{Role, catalogue::Rule},
 };
 use tokio::time::Instant;
 
-use super::graph::failure;
 use crate::{
     TransactionManager,
-    supervision::{
-        activity::{Abort, Activity},
-        reservation::{Purpose, Reservation},
-    },
+    supervision::activity::{Abort, Activity},
 };
 
 /// The cached statements, and the cached estimates, at most.
@@ -47,10 +48,19 @@ pub(crate) struct Planning(Mutex<Kept>);
 struct Kept {
     statements: HashMap<String, Arc<Statement>>,
     statement_bytes: usize,
-    /// The indexes, with a version of the registers that they are no older than.
-    indexes: Option<(u64, Vec<Index>)>,
+    schema: Option<Arc<DecodedSchema>>,
     /// Cardinality estimates of nodes, and of edges.
     estimates: [BTreeMap<String, (Instant, u64)>; 2],
+}
+
+/// What every transaction needs of the catalogue.
+#[derive(Debug)]
+pub(crate) struct DecodedSchema {
+    /// A version of the registers that it is no older than.
+    version: u64,
+    /// The indexes and constraints on nodes.
+    pub(crate) indexes: Vec<Index>,
+    pub(crate) constraints: Arc<Constraints>,
 }
 
 impl TransactionManager {
@@ -103,15 +113,24 @@ impl TransactionManager {
         Ok((statement, None))
     }
 
-    /// The indexes and constraints on nodes.
-    pub(crate) fn indexes(&self) -> Result<Vec<Index>, ClusterError> {
+    pub(crate) fn schema(&self) -> Result<Arc<DecodedSchema>, ClusterError> {
         let version = self.router.handle.shared.registers().version();
-        if let Some((_, indexes)) = self.kept().indexes.as_ref().filter(|(of, _)| *of == version) {
-            return Ok(indexes.clone());
+        if let Some(schema) = self.kept().schema.as_ref().filter(|schema| schema.version == version) {
+            return Ok(Arc::clone(schema));
         }
-        let indexes = self.catalogue()?.indexes(EntityKind::Node);
-        self.kept().indexes = Some((version, indexes.clone()));
-        Ok(indexes)
+        let catalogue = self.catalogue()?;
+        let constraints = Arc::new(Constraints {
+            version: catalogue.version,
+            enforced: catalogue.constraints().map(|rule| (rule.kind(), rule.index())).collect(),
+            unique_keys: catalogue
+                .rules
+                .iter()
+                .filter(|rule| rule.is_unique_key())
+                .filter_map(Rule::sorted_index)
+                .collect(),
+        });
+        let schema = DecodedSchema { version, indexes: catalogue.indexes(EntityKind::Node), constraints };
+        Ok(Arc::clone(self.kept().schema.insert(Arc::new(schema))))
     }
 
     /// Estimates a cluster-wide count from this node's replicas.

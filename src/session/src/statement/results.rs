@@ -6,15 +6,13 @@ use std::{
 };
 
 use kotoba_db_cluster_proto::v1;
+use kotoba_isolation::memory::{Cost, LARGE_BYTES, Purpose, Reservation};
 use kotoba_query::{Cursor, EntityRef, Error, Graph, Notification, NumericIds, Share, Summary, Value};
 use kotoba_rpc::types::Table;
 
 use crate::{
     Transaction,
-    supervision::{
-        activity::{Activity, Protocol},
-        reservation::{Cost, LARGE_BYTES, Purpose, Reservation},
-    },
+    supervision::activity::{Activity, Protocol},
 };
 
 /// Rows that are taken at a time where all are wanted.
@@ -38,7 +36,7 @@ pub(crate) enum Rows {
 pub(crate) struct Stream {
     pub(crate) cursor: Cursor<Transaction>,
     pub(crate) activity: Arc<Activity>,
-    pub(crate) _plan_memory: Option<Share>,
+    pub(crate) _plan_memory: Option<Arc<Share>>,
 }
 
 /// The rows of a statement that has run to its end. Memory for sending them is reserved, so that cannot fail after a commit.

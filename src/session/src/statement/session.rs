@@ -6,7 +6,8 @@
 use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use kotoba_query::{Error, Failure, Kind, Map, Monitor as _, Notification, Share, Summary};
+use kotoba_isolation::{memory::LARGE_BYTES, replay::Transcript};
+use kotoba_query::{Error, Failure, Map, Monitor as _, Notification, Summary};
 use kotoba_rpc::{error::CONFLICT, types::Freshness};
 
 use super::{
@@ -19,7 +20,6 @@ use crate::{
     supervision::{
         activity::{Activity, Client},
         drain::WorkGuard,
-        reservation::LARGE_BYTES,
     },
 };
 
@@ -50,9 +50,7 @@ struct Open {
     results: BTreeMap<u64, Rows>,
     /// A stop waits until the client has the result of a statement that has committed.
     committed: Option<WorkGuard>,
-    has_statements: bool,
-    /// The transaction's statement, its parameters and their memory, while it has only one and that one writes.
-    sole: Option<(String, Map, Option<Share>)>,
+    transcript: Transcript,
 }
 
 impl Session {
@@ -92,6 +90,9 @@ impl Session {
             transaction.expect_statements();
             (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
             self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
+            if terms.only_reads || terms.as_of.is_some() {
+                self.open.transcript.abandon();
+            }
             Ok(())
         })
     }
@@ -130,19 +131,24 @@ impl Session {
             let mut transaction = activity.within(pin!(self.take_transaction())).await?;
             let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
             self.open.terms.allow(&statement)?;
-            let may_repeat = !self.open.has_statements && !statement.is_read_only();
-            self.open.sole = may_repeat.then(|| (text.to_owned(), parameters.clone(), memory));
-            self.open.has_statements = true;
-            transaction.attach_projection(&statement).await?;
-            let buffer = activity.within(pin!(transaction.run_contended(&statement, &parameters))).await?;
+            let (context, plan_memory) = (context(&activity)?, plan_memory.map(Arc::new));
+            self.open.transcript.on_statement(
+                result,
+                &statement,
+                &parameters,
+                &context,
+                [memory.map(Arc::new), plan_memory.clone()],
+            );
+            transaction.begin_statement(&statement).await?;
+            let buffer =
+                activity.within(pin!(transaction.run_contended(&statement, &parameters, &context))).await?;
             self.freshness = Some(self.open.terms.freshness_of(&transaction));
             if let Some(buffer) = buffer {
-                self.end_statement(&buffer.summary, transaction);
+                self.end_statement(transaction);
                 return Ok(self.keep(result, Rows::Buffered(buffer)));
             }
             transaction.trace_statement(&parameters);
-            let cursor =
-                activity.within(pin!(statement.run(transaction, parameters, context(&activity)?))).await?;
+            let cursor = activity.within(pin!(statement.run(transaction, parameters, context))).await?;
             Ok(self.keep(
                 result,
                 Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory })),
@@ -159,6 +165,7 @@ impl Session {
         Box::pin(async move {
             let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
             let batch = rows.next(most).await?;
+            self.open.transcript.on_rows(result, &batch.rows, rows.is_complete());
             let summary = if rows.is_complete() { Some(self.close(result).await?) } else { None };
             Ok((batch, summary))
         })
@@ -172,6 +179,7 @@ impl Session {
                 match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
                     Rows::Buffered(mut buffer) => {
                         self.notifications = take(&mut buffer.notifications);
+                        self.open.transcript.on_summary(result, &buffer.summary);
                         if buffer.bytes <= LARGE_BYTES {
                             return Ok(buffer.summary);
                         }
@@ -192,8 +200,9 @@ impl Session {
                 stream.cursor.finish().await
             };
             let (summary, transaction) = activity.within(pin!(finishing)).await?;
+            self.open.transcript.on_summary(result, &summary);
             if self.is_in_transaction {
-                self.end_statement(&summary, transaction);
+                self.end_statement(transaction);
             } else {
                 self.open.activity = None;
             }
@@ -203,8 +212,7 @@ impl Session {
 
     /// Commits the transaction. Its results end with it.
     ///
-    /// Drivers wrap single statements in transactions, and after a conflict pause for seconds, until they give up. Where all
-    /// that the client has seen is the update counters, the statement is repeated here: the client cannot tell the runs apart.
+    /// After a conflict drivers pause for a second or more, so the transaction is [replayed](kotoba_isolation::replay) here if it can be.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let open: Vec<u64> = self.open.results.keys().copied().collect();
@@ -212,19 +220,19 @@ impl Session {
                 self.close(result).await?;
             }
             self.is_in_transaction = false;
-            let Open { activity: Some(activity), idle: Some(transaction), terms, sole, .. } =
+            let Open { activity: Some(activity), idle: Some(mut transaction), terms, mut transcript, .. } =
                 take(&mut self.open)
             else {
                 return Err(not_open(self.failure.as_ref()));
             };
-            let has_writes = !transaction.write_set.is_empty();
-            let committed = transaction.commit().await.map_err(Error::from);
-            match (committed, sole.filter(|_| has_writes && terms.told.is_some() && activity.may_repeat())) {
-                (Err(error), Some((text, parameters, memory))) if error.code == CONFLICT => {
-                    drop(memory);
-                    self.transactions.run_on(&activity, terms, &text, parameters).await?;
+            let has_writes = !transaction.core.write_set().is_empty();
+            let age = transaction.age();
+            transcript.on_commit(&mut transaction.core);
+            match transaction.commit().await.map_err(Error::from) {
+                Err(error) if error.code == CONFLICT && has_writes => {
+                    Box::pin(self.transactions.replay(&activity, terms, age, &transcript, error)).await?;
                 }
-                (committed, _) => committed?,
+                committed => committed?,
             }
             if has_writes {
                 self.freshness = Some(self.transactions.freshness_of_commit(&activity));
@@ -260,12 +268,9 @@ impl Session {
     }
 
     /// A statement of the explicit transaction has run to its end.
-    fn end_statement(&mut self, summary: &Summary, mut transaction: Transaction) {
+    fn end_statement(&mut self, mut transaction: Transaction) {
         transaction.return_to_present();
         transaction.activity.end_statement();
-        // A write-only statement returns no rows.
-        self.open.terms.told =
-            (summary.kind == Kind::Write && summary.plan.is_none()).then_some(summary.counters);
         self.open.idle = Some(transaction);
     }
 

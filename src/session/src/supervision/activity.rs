@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     pin::{Pin, pin},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Arc, Mutex, MutexGuard, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     task::Poll,
@@ -13,7 +13,7 @@ use std::{
 };
 
 use kotoba_base::limits::LISTED_BYTES_MAX;
-use kotoba_graph::conflict;
+use kotoba_isolation::{PropertyReads, Supervisor, memory::fits, projection::ProjectionPin};
 use kotoba_node::users::{Login, Users};
 use kotoba_query::{Error, Failure, Map, Monitor, Pool};
 use kotoba_rpc::{
@@ -21,10 +21,10 @@ use kotoba_rpc::{
     types::{Role, settings::Setting},
 };
 use kotoba_runtime::{Interrupt, Step, scheduler::checkpoint, sleep_until};
-use kotoba_txn::{PropertySet, Timestamp};
+use kotoba_txn::Timestamp;
 use tokio::{sync::Notify, time::Instant};
 
-use super::{registry::Registration, reservation::fits};
+use super::registry::Registration;
 use crate::{TransactionManager, contention::Contention};
 
 const TERMINATED: &str = "Neo.ClientError.Transaction.Terminated";
@@ -135,8 +135,8 @@ pub(crate) struct Activity {
     /// Conflicts since its last commit.
     pub(crate) conflicts: AtomicU32,
     pub(crate) contention: Contention,
-    /// The version of the projection that it keeps alive. 0: none.
-    pub(crate) projection_version: AtomicU64,
+    /// Where its transactions keep projections alive.
+    pins: Mutex<Vec<Weak<ProjectionPin>>>,
     /// It waits for its own erasure, which must not abort it.
     pub(crate) is_erasing: AtomicBool,
     /// It has had an effect outside its transaction, so the server does not run it again.
@@ -146,7 +146,7 @@ pub(crate) struct Activity {
     /// The timestamp of its latest commit. 0: none.
     pub(crate) committed: AtomicU64,
     /// The properties that its statements have read, in any of its attempts.
-    properties: Mutex<PropertySet>,
+    properties: PropertyReads,
     deadline: Option<Instant>,
     pub(crate) abort: OnceLock<Abort>,
     aborted: Notify,
@@ -181,7 +181,7 @@ impl TransactionManager {
         metadata: Map,
     ) -> Arc<Activity> {
         let timeout = timeout.or(self.budget.timeout).filter(|timeout| !timeout.is_zero());
-        let mut activity = Activity { properties: Mutex::default(), ..self.unlisted(client) };
+        let mut activity = Activity { properties: PropertyReads::default(), ..self.unlisted(client) };
         activity.deadline = timeout.and_then(|timeout| activity.began.checked_add(timeout));
         if fits(&metadata, LISTED_BYTES_MAX) {
             activity.metadata = metadata;
@@ -218,12 +218,12 @@ impl TransactionManager {
             aborted: Notify::new(),
             conflicts: AtomicU32::new(0),
             contention: Contention::default(),
-            projection_version: AtomicU64::new(0),
+            pins: Mutex::default(),
             is_erasing: AtomicBool::new(false),
             has_effect: AtomicBool::new(false),
             present: OnceLock::new(),
             committed: AtomicU64::new(0),
-            properties: Mutex::new(PropertySet::All),
+            properties: PropertyReads::all(),
             is_committing: AtomicBool::new(false),
             is_changing_schema: AtomicBool::new(false),
             statement: Mutex::default(),
@@ -236,12 +236,22 @@ impl Activity {
         self.statement.lock().expect("no holder of this lock panics")
     }
 
-    pub(crate) fn properties_read(&self) -> PropertySet {
-        self.properties().clone()
+    /// The pins that hold a projection, each with the version of that.
+    pub(crate) fn projections(&self) -> Vec<(Arc<ProjectionPin>, u64)> {
+        self.pins()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter_map(|pin| pin.snapshot().map(|snapshot| (pin, snapshot.version)))
+            .collect()
     }
 
-    fn properties(&self) -> MutexGuard<'_, PropertySet> {
-        self.properties.lock().expect("no holder of this lock panics")
+    /// Takes a version of the projection from a writer. Returns false if only an abort can free it.
+    pub(crate) fn revoke_projection(&self, version: u64) -> bool {
+        self.projections().iter().all(|(pin, own)| *own != version || pin.revoke())
+    }
+
+    fn pins(&self) -> MutexGuard<'_, Vec<Weak<ProjectionPin>>> {
+        self.pins.lock().expect("no holder of this lock panics")
     }
 
     pub(crate) fn begin_statement(&self, text: &str) {
@@ -391,13 +401,30 @@ impl Monitor for Activity {
     }
 
     fn reads_properties(&self, names: &[Arc<str>]) {
-        let mut properties = self.properties();
-        names.iter().for_each(|name| properties.insert(conflict::property(name)));
+        self.properties.add(names);
     }
 
     fn reads_all_properties(&self) {
-        if !mutant!(M336) {
-            *self.properties() = PropertySet::All;
-        }
+        self.properties.add_all();
+    }
+}
+
+impl Supervisor for Activity {
+    fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    fn statement_bytes_max(&self) -> usize {
+        self.statement_bytes_max
+    }
+
+    fn properties(&self) -> &PropertyReads {
+        &self.properties
+    }
+
+    fn on_pin(&self, pin: &Arc<ProjectionPin>) {
+        let mut pins = self.pins();
+        pins.retain(|pin| pin.strong_count() > 0);
+        pins.push(Arc::downgrade(pin));
     }
 }

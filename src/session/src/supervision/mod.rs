@@ -6,10 +6,8 @@
 //! | `registry` | `SHOW TRANSACTIONS` and `TERMINATE TRANSACTIONS` |
 //! | `drain` | waits for commits when the node stops |
 //! | `budget` | the node's memory limits |
-//! | `reservation` | charges memory against them |
 
 pub mod activity;
 pub mod budget;
 pub mod drain;
 pub(crate) mod registry;
-pub mod reservation;

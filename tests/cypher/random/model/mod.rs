@@ -106,6 +106,11 @@ fn bind(row: &Row, var: Var, value: Value) -> Row {
 }
 
 impl Model {
+    /// The same graph, for the next statement.
+    pub(super) fn fork(&self) -> Self {
+        Self { entities: self.entities.clone(), ..Self::default() }
+    }
+
     pub(super) fn has_dangling_relationship(&self) -> bool {
         let live = self.entities.iter().filter(|entity| !entity.is_deleted);
         live.filter_map(|entity| entity.ends).flatten().any(|end| self.entities[end].is_deleted)

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, convert::Infallible, fmt::Display, fs::File, iter, sync::Arc};
 
+use kotoba_isolation::values::to_properties;
 use kotoba_query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Value, Zone, temporal};
 use kotoba_rpc::{error::ClusterError, wire::json::to_json};
-use kotoba_session::statement::values::to_properties;
 use parquet::{
     basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical},
     file::{

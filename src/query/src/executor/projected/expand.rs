@@ -88,12 +88,10 @@ impl Expanding {
             let Some(batch) = inbox.batches.pop_front() else { return Ok(None) };
             let second = closing.as_ref().map(|closing| closing.from).or(expand.into.then_some(expand.to));
             self.starts = Starts::new(batch, expand.from, second, step)?;
-            run.reads.hops(
-                expand,
-                &self.starts.from,
-                if expand.into { Far::Known } else { Far::Labelled },
-                step,
-            );
+            match expand.into {
+                true => run.reads.between(expand, &self.starts.from, &self.starts.second, step),
+                false => run.reads.hops(expand, &self.starts.from, Far::Labelled, step),
+            }
             closing.iter().for_each(|closing| run.reads.hops(closing, &self.starts.second, Far::Known, step));
         }
         let mut sink =

@@ -2,19 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{BATCH, DynContext, Halt, Run, entities::Detail, expand::matches_node},
-    hops::Hops,
-};
+use super::super::{BATCH, DynContext, Halt, Run, entities::Detail, expand::matches_node};
 use crate::{
     error::Error,
     graph::{Expansion, Hop, Page, Read, Unread},
-    projection::{DenseId, EntityKind, Link, NO_ID},
+    projection::{DenseId, EntityKind, NO_ID},
     value::{Node, NodeId, Value},
 };
-
-/// Where a page of hops ends: the place of its node, the list, and the rank there.
-type Position = (usize, usize, usize);
 
 impl DynContext<'_> {
     /// Like [`Graph::nodes`](crate::Graph::nodes).
@@ -39,18 +33,18 @@ impl DynContext<'_> {
             return Ok(self.graph.expand_without(expansion, unread, after).await?);
         }
         let start = after.and_then(|after| postcard::from_bytes(after).ok()).unwrap_or_default();
-        let (links, end) = self.run.links(expansion, start);
+        let (links, end) = self.run.projection().hops(expansion, start, self.run.batch.min(BATCH / 4));
         if after.is_none() {
             self.run.reads.add(|| Read::Hops(expansion.clone()));
         }
         self.run.reads.add(|| {
-            Read::NodesById(links.iter().map(|(_, link)| self.run.projection().node_id(link.node)).collect())
+            Read::NodesById(links.iter().map(|(.., far)| self.run.projection().node_id(*far)).collect())
         });
         let mut items: Vec<Hop> = self
             .with_entities(|run| {
-                let hop = |(from, link): &(usize, Link)| match (
-                    run.entity(EntityKind::Relationship, link.relationship, Detail::Whole),
-                    run.whole_node(link.node),
+                let hop = |(from, relationship, far): &(usize, DenseId, DenseId)| match (
+                    run.entity(EntityKind::Relationship, *relationship, Detail::Whole),
+                    run.whole_node(*far),
                 ) {
                     (Value::Relationship(relationship), Some(node)) => {
                         Some(Hop { from: *from, relationship, node })
@@ -93,28 +87,5 @@ impl Run {
         } else {
             None
         }
-    }
-
-    /// One page of links, each with the place of its node.
-    fn links(
-        &self,
-        expansion: &Expansion,
-        (first, mut first_part, mut rank): Position,
-    ) -> (Vec<(usize, Link)>, Option<Position>) {
-        let (projection, mut found) = (self.projection(), Vec::new());
-        let hops = Hops::new(&expansion.kinds, expansion.direction, &[], projection);
-        for (place, node) in expansion.from.iter().enumerate().skip(first) {
-            let Some(node) = projection.find_node(*node) else { continue };
-            for (number, part) in hops.0.iter().enumerate().skip(std::mem::take(&mut first_part)) {
-                let start = std::mem::take(&mut rank);
-                for (rank, link) in (start..).zip(part.lists.of(node).iter_from(start)) {
-                    if found.len() == self.batch.min(BATCH / 4) {
-                        return (found, Some((place, number, rank)));
-                    }
-                    found.extend(part.accepts(node, link, &[], projection).then_some((place, link)));
-                }
-            }
-        }
-        (found, None)
     }
 }

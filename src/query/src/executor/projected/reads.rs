@@ -12,7 +12,7 @@ use kotoba_base::hashed::HashSet;
 
 use super::{super::batch::Column, Step, hops::Hops};
 use crate::{
-    graph::{Expansion, NodeFilter, Read},
+    graph::{Condition, Expansion, NodeFilter, PreciseRead, Read, Selection},
     plan::{Expand, Scan, Seek},
     projection::{DenseId, EntityKind, NO_ID},
 };
@@ -24,10 +24,13 @@ const WRITER_ITEMS_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct ReadLog {
     is_enabled: bool,
+    /// The graph takes [`PreciseRead`]s.
+    pub(crate) is_precise: bool,
     budget: Cell<usize>,
     /// The operators whose reads are covered whatever they go on to read.
     widened: RefCell<HashSet<(usize, usize)>>,
     pending: RefCell<Vec<Read>>,
+    precise: RefCell<Vec<PreciseRead>>,
 }
 
 /// Which of the nodes behind a hop matter.
@@ -51,6 +54,10 @@ impl ReadLog {
 
     pub(crate) fn take(&mut self) -> Vec<Read> {
         std::mem::take(self.pending.get_mut())
+    }
+
+    pub(crate) fn take_precise(&mut self) -> Vec<PreciseRead> {
+        std::mem::take(self.precise.get_mut())
     }
 
     pub(super) fn add(&self, read: impl FnOnce() -> Read) {
@@ -96,21 +103,65 @@ impl ReadLog {
         self.widen(0, step, [Read::Relationships(scan.tags.clone()), ends]);
     }
 
-    pub(super) fn seek(&self, seek: &Seek, keys: &[Column], probes: usize, step: Step<'_>) {
+    /// The entities that some probes of a seek select: by their keys, and by a condition each if the seek has one.
+    pub(super) fn seek(
+        &self,
+        seek: &Seek,
+        keys: &[Column],
+        probes: usize,
+        condition: &dyn Fn(usize) -> Option<Condition>,
+        step: Step<'_>,
+    ) {
         if !self.is_open(0, step) {
             return;
         }
+        let Scan { kind, tags, .. } = &seek.scan;
         let names: Option<Vec<_>> = seek.keys.iter().map(|key| Some(key.as_property()?.1)).collect();
         let names = names.filter(|names| {
-            !names.is_empty() && seek.scan.kind == EntityKind::Node && self.can_spend(probes)
+            (self.is_precise || !names.is_empty() && *kind == EntityKind::Node) && self.can_spend(probes)
         });
         let Some(names) = names else { return self.scan(&seek.scan, step) };
-        let filter = |probe| {
+        for probe in 0..probes {
             let equal =
                 names.iter().zip(keys).map(|(name, key)| (Arc::clone(name), key.value(probe).into_owned()));
-            Read::Nodes(NodeFilter { labels: seek.scan.tags.clone(), equal: equal.collect() })
-        };
-        self.pending.borrow_mut().extend((0..probes).map(filter));
+            let filter = NodeFilter { labels: tags.clone(), equal: equal.collect() };
+            let selections = match (kind, self.is_precise.then(|| condition(probe)).flatten()) {
+                (EntityKind::Node, None) => {
+                    self.pending.borrow_mut().push(Read::Nodes(filter));
+                    continue;
+                }
+                (EntityKind::Node, condition) => vec![Selection { kind: *kind, filter, condition }],
+                (EntityKind::Relationship, condition) => {
+                    Selection::of_any(*kind, tags, &filter.equal, condition.as_ref())
+                }
+            };
+            self.precise.borrow_mut().extend(selections.into_iter().map(PreciseRead::Selection));
+        }
+    }
+
+    /// The entities that a seek has found. A relationship vanishes with either of its nodes.
+    pub(super) fn found(&self, scan: &Scan, ids: &[DenseId], step: Step<'_>) {
+        if scan.kind == EntityKind::Node || !self.is_open(0, step) || mutant!(M401) {
+            return;
+        }
+        if !self.can_spend(2 * ids.len()) {
+            return self.scan(scan, step);
+        }
+        let projection = step.run.projection();
+        let ends = ids.iter().flat_map(|id| projection.relationships.ends(*id));
+        self.add(|| Read::NodesById(ends.map(|node| projection.node_id(node)).collect()));
+    }
+
+    /// The relationships between the two known nodes of each row.
+    pub(super) fn between(&self, expand: &Expand, from: &[DenseId], to: &[DenseId], step: Step<'_>) {
+        if !self.is_precise || !self.is_open(expand.relationship, step) || !self.can_spend(2 * from.len()) {
+            return self.hops(expand, from, Far::Known, step);
+        }
+        let ends = from.iter().zip(to).map(|(from, to)| [*from, *to]).filter(|ends| !ends.contains(&NO_ID));
+        let pairs = ends.flat_map(|ends| {
+            expand.direction.orientations(ends.map(|node| step.run.projection().node_id(node)))
+        });
+        self.precise.borrow_mut().push(PreciseRead::Between(pairs.collect(), expand.kinds.clone()));
     }
 
     pub(super) fn nodes(&self, ids: &[DenseId], step: Step<'_>) {

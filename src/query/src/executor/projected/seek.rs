@@ -1,6 +1,6 @@
 //! Finds entities by values: in a sorted index, or by a hash join.
 
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{borrow::Cow, cmp::Ordering, ops::Range, sync::Arc};
 
 use super::{
     super::{
@@ -18,6 +18,7 @@ use super::{
 use crate::{
     error::Error,
     eval::{equal, kind_name},
+    graph::Condition,
     meter::MemoryReservation,
     plan::{Expr, IndexOrder, IndexScan, Seek},
     projection::{Bounds, DenseId},
@@ -72,14 +73,17 @@ impl Seeking {
                 return Ok(None);
             };
             (self.input, self.probes, self.next, self.ranges) = (input, probes, 0, Vec::new());
-            run.reads.seek(seek, &self.probes.keys, self.probes.rows.len(), step);
             match &seek.index {
                 Some(index) => {
                     self.ranges = self.probes.seek(index, run)?;
-                    self.entries = self.read_short_range(seek, index, run)?;
+                    self.entries = self.read_short_range(seek, index, step)?;
+                    if self.entries.is_none() && !self.is_ordered_scan(seek) {
+                        self.probes.record(seek, Some(index), None, step);
+                    }
                 }
                 None if self.probes.rows.is_empty() => {}
                 None => {
+                    self.probes.record(seek, None, None, step);
                     self.table =
                         Some(JoinTable::take(seek, &self.probes.keys, self.probes.rows.len(), step)?);
                 }
@@ -104,14 +108,17 @@ impl Seeking {
         &mut self,
         seek: &Seek,
         ordered: &IndexScan,
-        run: &Run,
+        step: Step<'_>,
     ) -> Result<Option<Entries>, Halt> {
+        let run = step.run;
         let (Some(range), [scanned]) = (&seek.range, &mut self.ranges[..]) else { return Ok(None) };
         let bounds = bound_columns(Some(range), Evaluator { run, batch: &self.input })?;
-        let ranks = Probes { rows: vec![0], bounds, ..Probes::default() }.seek(range, run)?.remove(0);
+        let probe = Probes { rows: vec![0], bounds, ..Probes::default() };
+        let ranks = probe.seek(range, run)?.remove(0);
         if ranks.len().saturating_pow(2) > scanned.len() * IndexScan::TOP_ROWS as usize {
             return Ok(None);
         }
+        probe.record(seek, Some(range), None, step);
         run.meter.tick(32 * ranks.len())?;
         let found = sorted_index(range, run).entries.iter_from(ranks.start).take(ranks.len());
         let mut ids = ordered.key.sorted(run.projection().table(seek.scan.kind), found.map(|entry| entry.id));
@@ -122,6 +129,25 @@ impl Seeking {
         Ok(Some(Arc::new(ids.into_iter().map(|id| (0, id)).collect())))
     }
 
+    /// Whether it reads one range in the order of a `Top`, which may not want the rest. That read is recorded as it proceeds.
+    fn is_ordered_scan(&self, seek: &Seek) -> bool {
+        self.entries.is_none()
+            && self.ranges.len() == 1
+            && seek.index.as_ref().is_some_and(|index| index.order.is_some())
+    }
+
+    /// Records an ordered scan up to the last of the `passed` entries, or whole if it has ended.
+    fn record_ordered_scan(&self, seek: &Seek, passed: usize, step: Step<'_>) {
+        let (Some(index), [rest]) = (&seek.index, &self.ranges[..]) else { return };
+        let last = (passed > 0 && (!rest.is_empty() || mutant!(M398))).then(|| match index.order {
+            Some(IndexOrder::Descending) => (rest.end, Ordering::Less),
+            _ => (rest.start - 1, Ordering::Greater),
+        });
+        let entries = &sorted_index(index, step.run).entries;
+        let last = last.and_then(|(rank, unread)| Some((entries.get(rank)?.value(seek.keys.len()), unread)));
+        self.probes.record(seek, Some(index), last.as_ref(), step);
+    }
+
     fn pass_on(&mut self, seek: &Seek, step: Step<'_>) -> Result<Batch, Error> {
         let (run, projection) = (step.run, step.run.projection());
         let index = seek
@@ -129,7 +155,8 @@ impl Seeking {
             .as_ref()
             .filter(|_| self.entries.is_none())
             .map(|index| (sorted_index(index, run), index.order == Some(IndexOrder::Descending)));
-        self.output_rows = (4 * self.output_rows).max(FIRST_ROWS.max(self.ranges.len())).min(run.batch);
+        self.output_rows =
+            (4 * self.output_rows).max(bound!(FIRST_ROWS).max(self.ranges.len())).min(run.batch);
         let (mut rows, mut ids) = (Vec::new(), Vec::new());
         while let Some(range) = self.ranges.get_mut(self.next).filter(|_| ids.len() < self.output_rows) {
             let row = self.probes.rows[self.next];
@@ -159,6 +186,10 @@ impl Seeking {
         }
         run.meter.tick(ids.len())?;
         run.count_hits(step.place, ids.len());
+        if self.is_ordered_scan(seek) {
+            self.record_ordered_scan(seek, ids.len(), step);
+        }
+        run.reads.found(&seek.scan, &ids, step);
         if seek.index.as_ref().is_some_and(|index| seek.scan.tags[..] != *index.key.tag.as_slice()) {
             let (pages, table) = (Pages::new(&seek.scan, projection), projection.table(seek.scan.kind));
             (rows, ids) = rows.into_iter().zip(ids).filter(|(_, id)| pages.has(table, *id)).unzip();
@@ -221,6 +252,31 @@ impl Probes {
             .for_each(|column| *column = column.select(probes));
     }
 
+    fn bounds_of(&self, probe: usize) -> Bounds {
+        let [lower, upper, prefix] =
+            self.bounds.each_ref().map(|bound| Some(bound.as_ref()?.value(probe).into_owned()));
+        Bounds { lower, upper, prefix }
+    }
+
+    /// Reports what the probes select. `last` is as in [`Condition::Range`].
+    fn record(
+        &self,
+        seek: &Seek,
+        index: Option<&IndexScan>,
+        last: Option<&(Value, Ordering)>,
+        step: Step<'_>,
+    ) {
+        let condition = |probe| {
+            let (property, bounds) = (index?.key.properties.get(self.keys.len())?, self.bounds_of(probe));
+            (!bounds.is_open() || last.is_some()).then(|| Condition::Range {
+                property: Arc::clone(property),
+                bounds: bounds.into(),
+                last: last.cloned(),
+            })
+        };
+        step.run.reads.seek(seek, &self.keys, self.rows.len(), &condition, step);
+    }
+
     /// Makes a probe of each distinct item of each row's list.
     fn unwind_last_key(&mut self, run: &Run) -> Result<(), Error> {
         let (lists, mut rows, mut items) =
@@ -261,10 +317,9 @@ impl Probes {
         let range = |probe| {
             known.clear();
             known.extend(self.keys.iter().map(|key| key.value(probe).into_owned()));
-            let [lower, upper, prefix] =
-                self.bounds.each_ref().map(|bound| Some(bound.as_ref()?.value(probe).into_owned()));
+
             run.meter.tick(32 + known.iter().map(|value| run.meter.cost(value)).sum::<usize>())?;
-            Ok(index.seek(&known, &Bounds { lower, upper, prefix }))
+            Ok(index.seek(&known, &self.bounds_of(probe)))
         };
         (0..self.rows.len()).map(range).collect()
     }

@@ -15,6 +15,7 @@ use std::{
 };
 
 use futures_util::StreamExt as _;
+use kotoba_error::{ClusterError, ErrorCode};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -33,7 +34,6 @@ use self::{
     gathering::Gathering,
 };
 use crate::{
-    error::{ClusterError, ErrorCode},
     net::{
         serve::{
             BUSY_PATH, CONNECTION_WINDOW_BYTES, Listener, STREAM_WINDOW_BYTES, ServeError, check_entry,

@@ -12,6 +12,7 @@ mod renewed;
 
 use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 
+use kotoba_error::{ClusterError, ErrorCode};
 use thiserror::Error;
 use tokio_rustls::{
     TlsAcceptor,
@@ -25,11 +26,7 @@ use tonic::Status;
 pub(crate) use self::renewed::LOOK_INTERVAL;
 use self::{certificate::Validity, checks::provider, renewed::Renewed};
 pub use self::{checks::Trust, renewed::Pem};
-use crate::{
-    error::{ClusterError, ErrorCode},
-    net::failure::is_closed,
-    types::config::TlsConfig,
-};
+use crate::{net::failure::is_closed, types::config::TlsConfig};
 
 /// Why the three files cannot be used.
 #[derive(Debug, Error)]

@@ -18,17 +18,15 @@ use futures_util::future::BoxFuture;
 use kotoba_base::limits::{BOLT_LOG_ON_MAX, BOLT_STALL_MAX};
 use kotoba_bolt::{Connection, Limits, Request, Settings, Success};
 use kotoba_graph::Cid;
+use kotoba_isolation::{
+    errors::failure,
+    memory::{LARGE_ENCODED_BYTES, Reservation},
+};
 use kotoba_node::users::Login;
 use kotoba_query::Error;
 use kotoba_rpc::net::Socket;
 use kotoba_runtime::scheduler::Runner;
-use kotoba_session::{
-    statement::{graph::failure, results::Batch},
-    supervision::{
-        drain::stopping,
-        reservation::{LARGE_ENCODED_BYTES, Reservation},
-    },
-};
+use kotoba_session::{statement::results::Batch, supervision::drain::stopping};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

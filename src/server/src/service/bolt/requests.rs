@@ -10,6 +10,7 @@ use kotoba_bolt::{
     Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
     TransactionOptions,
 };
+use kotoba_isolation::errors::failure;
 use kotoba_node::{
     handle::calls::{Call, Ending},
     users::Login,
@@ -20,7 +21,7 @@ use kotoba_rpc::{
     types::{QueryOptions, ReadLevel},
 };
 use kotoba_session::{
-    statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
+    statement::{options::BeginOptions, results::Batch, session::Session},
     supervision::activity::{Client, Protocol},
 };
 use tokio::time::Instant;

@@ -4,6 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::history::{ChangeEvent, FeedPosition};
+use kotoba_isolation::memory::Reservation;
 use kotoba_rpc::{
     error::ClusterError,
     wire::{errors, statements::datum},
@@ -14,7 +15,6 @@ use kotoba_session::{
         feed::{CHANGE_COLUMNS, FeedReader, change_row},
         point_in_time,
     },
-    supervision::reservation::Reservation,
 };
 use prost::Message as _;
 use tokio::{

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use kotoba_base::limits::ANSWER_BYTES_MAX;
 use kotoba_db_cluster_proto::v1::{self, transact_request::What as Asked, transact_response::What as Answer};
+use kotoba_isolation::{errors::failure, memory::LARGE_ENCODED_BYTES};
 use kotoba_node::handle::{
     Shared,
     calls::{Call, Ending},
@@ -25,11 +26,10 @@ use kotoba_rpc::{
 use kotoba_runtime::scheduler::RunnerHandle;
 use kotoba_session::{
     TransactionManager,
-    statement::{graph::failure, options::BeginOptions, results::Batch, session::Session},
+    statement::{options::BeginOptions, results::Batch, session::Session},
     supervision::{
         activity::{Client, Protocol},
         drain::stopping,
-        reservation::LARGE_ENCODED_BYTES,
     },
 };
 use prost::Message as _;

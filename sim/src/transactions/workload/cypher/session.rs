@@ -1,0 +1,191 @@
+//! Runs one transaction. Where a node decides by hot keys or settings whether to restart a statement or to replay, this draws.
+
+use std::sync::Arc;
+
+use kotoba_db_cluster::txn::{Attempt, Plan, Timestamp};
+use kotoba_error::{CONFLICT, ErrorCode};
+use kotoba_isolation::{
+    ReadSnapshot, Transaction, TransactionOptions,
+    commit::{CommitError, CommitPlan, PreparedWrites},
+    replay::Transcript,
+};
+use kotoba_query::{Context, Error, Statement};
+
+use super::{
+    Client, Run,
+    environment::Mailbox,
+    reference::{Output, Record, execute},
+    statements::Query,
+};
+use crate::transactions::{
+    faults,
+    history::{Kind, OperationId},
+    node::{commit::Commit, supervisor::Unlimited, upgrade},
+    workload::transaction::End,
+    world::World,
+};
+
+/// One attempt of a transaction.
+struct Session<'a> {
+    client: &'a Client,
+    run: &'a Run,
+    id: OperationId,
+    mailbox: Arc<Mailbox>,
+    transaction: Transaction,
+}
+
+/// Returns whether the client was told of a commit.
+pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> bool {
+    let (mut session, mut transcript, mut steps) =
+        (Session::begin(client, run, None).await, Transcript::default(), Vec::new());
+    session.transaction.set_autocommit(queries.len() == 1);
+    for (result, query) in (0..).zip(queries) {
+        client.sim.sleep(client.one_of(&[0, 0, 0, 200, 800])).await;
+        let Some(output) = session.run(result, query, &mut transcript).await else { return false };
+        steps.push((query.clone(), Some(output)));
+        session.record(&steps);
+    }
+    let age = session.transaction.attempt().age;
+    client.sim.sleep(client.one_of(&[0, 0, 300, 1_000])).await;
+    transcript.on_commit(&mut session.transaction);
+    let mut end = session.commit().await;
+    while end == End::Conflict && transcript.is_replayable() && client.chance(700) {
+        let mut session = Session::begin(client, run, Some(age)).await;
+        let Session { mailbox, transaction, .. } = &mut session;
+        for step in transcript.begin_replay(transaction) {
+            mailbox.drive(client, transaction.begin_statement(&step.statement)).await;
+            if unless_conflict(mailbox.drive(client, step.replay(&mut *transaction)).await) != Some(true) {
+                return false;
+            }
+        }
+        session.record(&steps);
+        end = session.commit().await;
+    }
+    end == End::Committed
+}
+
+fn unless_conflict<T>(result: Result<T, Error>) -> Option<T> {
+    result.inspect_err(|error| assert_eq!(error.code, CONFLICT, "a statement has failed: {error}")).ok()
+}
+
+async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> ReadSnapshot {
+    let allocation = async { Ok(run.node.allocate_timestamp(&client.sim).await) };
+    ReadSnapshot::fresh(mailbox, client.sim.with(|world| world.append_counts), allocation)
+        .await
+        .expect("an allocation waits for the oracle")
+}
+
+impl<'a> Session<'a> {
+    async fn begin(client: &'a Client, run: &'a Run, age: Option<Timestamp>) -> Self {
+        let (id, mailbox) = (client.begin(Kind::Transaction), Arc::new(Mailbox::new(&run.node)));
+        let snapshot = fresh_snapshot(client, run, &mailbox).await;
+        let options = TransactionOptions {
+            attempt: Attempt {
+                age: age.unwrap_or(snapshot.timestamp()),
+                coordinator: client.id.into(),
+                number: id as u64,
+            },
+            level: client.sim.with(|world| upgrade::first_level(world)),
+            bytes_max: usize::MAX,
+            batch_input_bytes_max: usize::MAX,
+            sends_ids: false,
+        };
+        let mut transaction =
+            Transaction::new(mailbox.clone(), Arc::new(Unlimited::default()), snapshot, options);
+        if let Some(pin) = transaction.expect_projection() {
+            let mut node = run.node.state();
+            node.pins.push(Arc::downgrade(pin));
+            node.demand.extend(client.chance(500).then(|| pin.timestamp()));
+        }
+        Self { client, run, id, mailbox, transaction }
+    }
+
+    /// `None`: the transaction is aborted.
+    async fn run(&mut self, result: u64, query: &Query, transcript: &mut Transcript) -> Option<Output> {
+        let Self { client, run, mailbox, transaction, .. } = self;
+        let parse = || Arc::new(Statement::parse(query.text).expect("the statement is valid"));
+        let statement = Arc::clone(run.statements.borrow_mut().entry(query.text).or_insert_with(parse));
+        mailbox.drive(client, transaction.begin_statement(&statement)).await;
+        if client.chance(if result == 0 { 100 } else { 300 })
+            && let Some(savepoint) = transaction.savepoint()
+        {
+            unless_conflict(
+                mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
+            )?;
+            transaction.undo_statement(savepoint);
+            faults::stall(&client.sim).await;
+            let snapshot = fresh_snapshot(client, run, mailbox).await;
+            (mailbox.drive(client, transaction.refresh(snapshot)).await == Ok(true)).then_some(())?;
+            mailbox.drive(client, transaction.attach_projection(&statement)).await;
+        }
+        let (rows, summary) = unless_conflict(
+            mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
+        )?;
+        transaction.end_statement();
+        transcript.on_statement(result, &statement, &query.parameters, &Context::default(), [None, None]);
+        transcript.on_rows(result, &rows, true);
+        transcript.on_summary(result, &summary);
+        let output = Output::of(&rows, &summary);
+        let text = |_: &World| {
+            format!(
+                "operation {} at {}: {query:?} returns {:?}",
+                self.id,
+                transaction.timestamp(),
+                output.rows
+            )
+        };
+        client.sim.with(|world| world.log(crate::trace::Kind::Client, None, text));
+        Some(output)
+    }
+
+    /// Notes what the client has seen. It must hold at the snapshot as that is now, or else at the commit.
+    fn record(&self, steps: &[(Query, Option<Output>)]) {
+        self.client.record(self.id, |operation| operation.snapshot = Some(self.transaction.timestamp()));
+        self.run.records.borrow_mut().insert(self.id, Record { steps: steps.to_vec(), ..Record::default() });
+    }
+
+    async fn commit(self) -> End {
+        let Self { client, run, id, mailbox, mut transaction } = self;
+        let preparing = async {
+            if !transaction.finish(run.skips_unchanged_writes).await? {
+                return Ok(None);
+            }
+            let PreparedWrites { writes, header, .. } = transaction.prepare(true).await?;
+            if writes.is_empty() {
+                return Ok(None);
+            }
+            Ok::<_, CommitError>(Some((transaction.plan(writes, &header).await?, header)))
+        };
+        let (CommitPlan { plan, reads, properties }, terms) = match mailbox.drive(client, preparing).await {
+            Ok(Some(prepared)) => prepared,
+            Ok(None) => {
+                run.records.borrow_mut().entry(id).or_default().is_without_effect = true;
+                return End::Committed;
+            }
+            // Below feature level 9 a read set can outgrow its memory.
+            Err(CommitError::Cluster(error))
+                if matches!(error.code(), ErrorCode::Constraint | ErrorCode::TooLarge) =>
+            {
+                return End::RolledBack;
+            }
+            Err(error) => panic!("a commit was refused: {error:?}"),
+        };
+        let Plan { attempt, from: start, primary, writes, .. } = plan;
+        let append_counts = transaction.snapshot().append_counts().expect("the snapshot was fresh");
+        let commit = Commit {
+            id,
+            session: client.session.clone(),
+            attempt,
+            start,
+            append_counts,
+            primary,
+            reads,
+            properties,
+            writes,
+            terms,
+        };
+        let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
+        client.reply(id, decision);
+        decision.map_or(End::Conflict, |_| End::Committed)
+    }
+}

@@ -1,0 +1,86 @@
+//! A transaction's requests to partitions.
+
+use std::sync::Arc;
+
+use kotoba_consensus::placement::PartitionId;
+use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_graph::mvcc::{ReadOp, ReadResponse};
+use kotoba_query::Failure;
+
+use crate::{
+    Locality, Transaction,
+    errors::read_failure,
+    reader::{Blocks, PartitionRead},
+};
+
+impl Transaction {
+    /// Reads partitions in parallel, and records the reads in the read set.
+    pub async fn ask(&mut self, requests: Vec<PartitionRead>) -> Result<Vec<ReadResponse>, ClusterError> {
+        self.ask_for(requests, Blocks::Wanted).await
+    }
+
+    /// Like [`Self::ask`]. A transaction that may write always gets the blocks.
+    pub(crate) async fn ask_for(
+        &mut self,
+        requests: Vec<PartitionRead>,
+        blocks: Blocks,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        let responses = self.ask_unrecorded(&requests, blocks).await?;
+        if !self.is_read_only() {
+            let recorded =
+                |(_, response): &(PartitionRead, &ReadResponse)| !mutant!(M245) || !response.found.is_empty();
+            self.reads.add(requests.into_iter().zip(&responses).filter(recorded).collect());
+        }
+        Ok(responses)
+    }
+
+    /// The same for an access path that records something narrower than it asks for.
+    pub(super) async fn ask_unrecorded(
+        &mut self,
+        requests: &[PartitionRead],
+        blocks: Blocks,
+    ) -> Result<Vec<ReadResponse>, ClusterError> {
+        if requests.is_empty() {
+            return Ok(Vec::new());
+        }
+        let blocks = if self.is_read_only() { blocks } else { Blocks::Wanted };
+        let responses = Arc::clone(&self.environment).read(requests, self.view(), blocks).await?;
+        self.note_ids(&responses);
+        if !self.is_read_only() {
+            responses
+                .iter()
+                .flat_map(|response| &response.found)
+                .for_each(|found| self.write_set.read(found));
+        }
+        if self.may_write()
+            && self.reads.has_conflict_keys()
+            && requests
+                .iter()
+                .all(|request| matches!(*request.question, ReadOp::Nodes(_) | ReadOp::NodesLike(_)))
+        {
+            self.cache.add_nodes(&responses);
+        }
+        Ok(responses)
+    }
+
+    pub fn everywhere(&self, question: ReadOp) -> Vec<PartitionRead> {
+        let question = Arc::new(question);
+        let partitions = self.partitions().filter(|partition| self.may_find(*partition, &question));
+        partitions.map(|partition| PartitionRead::new(partition, Arc::clone(&question))).collect()
+    }
+
+    /// Whether a partition has to be read.
+    pub(super) fn may_find(&self, partition: PartitionId, question: &ReadOp) -> bool {
+        self.snapshot().locality() != Locality::SharedSnapshot
+            || !self.environment.finds_nothing(partition, question, self.timestamp())
+    }
+
+    /// Makes pages smaller if one did not fit in memory, so that the read can be repeated. Passes other errors on.
+    pub fn shrink_pages(&mut self, error: ClusterError) -> Result<(), Failure> {
+        if error.code() != ErrorCode::TooLarge || self.page_shift >= 12 {
+            return Err(read_failure(error));
+        }
+        self.page_shift += 3;
+        Ok(())
+    }
+}

@@ -1,0 +1,72 @@
+//! What a constraint asks of one entity, and the errors for its violations.
+
+use std::sync::Arc;
+
+use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_graph::{Cid, mvcc::Identity};
+use kotoba_query::{Index, Key, Map, Node, Relationship, Value, show};
+
+/// The entity that is checked.
+#[derive(Clone, Copy, Debug)]
+pub enum Subject<'a> {
+    Node(&'a Node),
+    Edge(&'a Relationship),
+}
+
+impl<'a> Subject<'a> {
+    pub fn identity(self) -> Identity {
+        match self {
+            Self::Node(node) => node.id.0,
+            Self::Edge(edge) => edge.id.0,
+        }
+    }
+
+    /// Its properties, if it has the constraint's label or type.
+    fn covered_by(self, constraint: &Index) -> Option<&'a Map> {
+        match self {
+            Self::Node(node) => node.labels.contains(&constraint.label).then_some(&node.properties),
+            Self::Edge(edge) => (edge.kind == constraint.label).then_some(&edge.properties),
+        }
+    }
+
+    fn nouns(self) -> [&'static str; 2] {
+        match self {
+            Self::Node(_) => ["node", "label"],
+            Self::Edge(_) => ["relationship", "type"],
+        }
+    }
+}
+
+/// The values that must be unique to an entity.
+pub fn unique(constraint: &Index, subject: Subject<'_>) -> Option<Key> {
+    let properties = subject.covered_by(constraint).filter(|_| constraint.is_unique)?;
+    let values: Option<Vec<_>> =
+        constraint.properties.iter().map(|name| properties.get(name).cloned()).collect();
+    Some(Key(values?.into()))
+}
+
+pub fn lacking(constraint: &Index, subject: Subject<'_>) -> Option<ClusterError> {
+    let properties = subject.covered_by(constraint).filter(|_| constraint.is_required)?;
+    let missing = constraint.properties.iter().find(|name| !properties.contains_key(*name))?;
+    let (Index { name, label, .. }, [noun, tag]) = (constraint, subject.nouns());
+    let cid = Cid::from_digest(subject.identity());
+    let what = format!("constraint {name}: {noun} {cid} has {tag} {label} and no {missing}");
+    Some(ClusterError::new(ErrorCode::Constraint, what))
+}
+
+pub fn shared(constraint: &Index, subject: Subject<'_>, other: Identity) -> ClusterError {
+    let (Index { name, label, properties, .. }, [noun, tag]) = (constraint, subject.nouns());
+    let value = |name: &Arc<str>| {
+        let value = subject.covered_by(constraint).and_then(|properties| properties.get(name));
+        format!("{name} = {}", show(value.unwrap_or(&Value::Null)))
+    };
+    let values = properties.iter().map(value).collect::<Vec<_>>().join(", ");
+    let [one, other] = [other, subject.identity()].map(Cid::from_digest);
+    // Libraries recognise a duplicate by the words from "already exists" on.
+    let names = properties.join("`, `");
+    let property = if properties.len() == 1 { "property" } else { "properties" };
+    let what = format!(
+        "constraint {name}: {noun}s {one} and {other} both have {tag} {label} and {values}: the value already exists with {tag} `{label}` and {property} `{names}`"
+    );
+    ClusterError::new(ErrorCode::Constraint, what)
+}

@@ -1,0 +1,140 @@
+//! What a transaction asks of the node or the simulator that runs it.
+
+use std::{
+    fmt::Debug,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use kotoba_consensus::placement::PartitionId;
+use kotoba_error::ClusterError;
+use kotoba_graph::{
+    conflict,
+    mvcc::{Identity, ReadOp, ReadResponse},
+};
+use kotoba_query::{Benefit, BoxFuture, Index, IndexKey, Monitor, Pool, SearchIndex, search::SearchView};
+use kotoba_txn::{Attempt, PropertySet, Timestamp};
+
+use crate::{
+    ReadSnapshot,
+    constraints::Constraints,
+    projection::{ProjectionPin, ProjectionSnapshot},
+    reader::{Blocks, PartitionRead, View},
+};
+
+/// The cluster, as one of its nodes sees it.
+pub trait Environment: Debug + Send + Sync {
+    fn partition_count(&self) -> u32;
+
+    fn partition_of(&self, node: &Identity) -> PartitionId;
+
+    /// Serves requests by [`read`](crate::reader::read).
+    fn read<'a>(
+        &'a self,
+        requests: &'a [PartitionRead],
+        view: View<'a>,
+        blocks: Blocks,
+    ) -> BoxFuture<'a, Result<Vec<ReadResponse>, ClusterError>>;
+
+    /// Whether the local replica, which has admitted the reader, is known to have no result.
+    fn finds_nothing(&self, _partition: PartitionId, _question: &ReadOp, _timestamp: Timestamp) -> bool {
+        false
+    }
+
+    /// The constraints as of the last timestamp that this node has allocated, or later ones.
+    fn constraints(&self) -> Result<Arc<Constraints>, ClusterError>;
+
+    /// The indexes and constraints on nodes.
+    fn indexes(&self) -> Result<Vec<Index>, ClusterError>;
+
+    fn search_indexes(&self) -> Result<Vec<SearchIndex>, ClusterError>;
+
+    /// A key that no other entity has.
+    fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>>;
+
+    /// Whether all members can read allocated ids, whatever the feature level.
+    fn reads_allocated_ids(&self) -> bool {
+        true
+    }
+
+    fn latest_projection(&self) -> Option<Arc<ProjectionSnapshot>>;
+
+    /// A projection that holds at this timestamp or a later one. `None`: it is not worth waiting for.
+    fn await_projection(
+        &self,
+        timestamp: Timestamp,
+        wait: ProjectionWait,
+    ) -> BoxFuture<'_, Option<Arc<ProjectionSnapshot>>>;
+
+    /// Asks for a projection that follows the graph loosely, from a timestamp on.
+    fn want_projection(&self, _timestamp: Timestamp) {}
+
+    /// Asks for indexes in later projections.
+    fn want_indexes(&self, keys: &[IndexKey]);
+
+    /// A search index for a snapshot, from [`IndexContents`](crate::access::search::IndexContents). Without a snapshot the search scans.
+    fn index_view<'a>(
+        &'a self,
+        index: &'a SearchIndex,
+        snapshot: Option<&'a ReadSnapshot>,
+    ) -> BoxFuture<'a, Option<SearchView>>;
+
+    /// Lets other tasks run.
+    fn yield_now(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// A transaction has taken a later start timestamp.
+    fn on_moved(&self, _attempt: Attempt, _timestamp: Timestamp) {}
+}
+
+/// What a reader would gain from the projection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProjectionWait {
+    Statement(Benefit),
+    /// The same at a closed timestamp, whose reader needs no leader.
+    Closed(Benefit),
+    /// It would save so many lookups in the store.
+    Lookups(usize),
+}
+
+/// Limits and cancels a client's work, across its retries and batches.
+pub trait Supervisor: Monitor {
+    fn pool(&self) -> &Pool;
+
+    fn statement_bytes_max(&self) -> usize;
+
+    /// What [`Monitor::reads_properties`] was told. A statement that commits in batches has one monitor for several transactions.
+    fn properties(&self) -> &PropertyReads;
+
+    /// A transaction may keep a projection alive through this pin.
+    fn on_pin(&self, _pin: &Arc<ProjectionPin>) {}
+}
+
+/// The properties that statements have read, in any entity.
+#[derive(Debug, Default)]
+pub struct PropertyReads(Mutex<PropertySet>);
+
+impl PropertyReads {
+    pub fn all() -> Self {
+        Self(Mutex::new(PropertySet::All))
+    }
+
+    pub fn add<'a>(&self, names: impl IntoIterator<Item = &'a Arc<str>>) {
+        let mut properties = self.lock();
+        names.into_iter().for_each(|name| properties.insert(conflict::property(name)));
+    }
+
+    pub fn add_all(&self) {
+        if !mutant!(M336) {
+            *self.lock() = PropertySet::All;
+        }
+    }
+
+    pub(crate) fn get(&self) -> PropertySet {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PropertySet> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}

@@ -1,0 +1,112 @@
+//! A writer's private copy of the projection. It shares every page that the write set does not touch, and no operator can tell it from
+//! another snapshot: indexes, counts and degrees include the writes.
+
+use std::sync::Arc;
+
+use kotoba_graph::{mvcc::Identity, numeric_id};
+use kotoba_query::{Map, NodeId, Projection, ProjectionEditor, Relationship, RelationshipId, Share};
+
+use super::ProjectionSnapshot;
+use crate::{
+    Supervisor,
+    write_set::{Changed, EdgePlace, WriteSet},
+};
+
+/// About the shared pages that one written entity copies, and what it adds to them.
+const COPIED_BYTES: usize = 8 << 10;
+const ENTITY_BYTES: usize = 256;
+/// Entities that are applied between two checkpoints.
+const STEP_ENTITIES: usize = 128;
+
+#[derive(Debug)]
+pub(super) struct Fork {
+    editor: ProjectionEditor,
+    projection: Arc<Projection>,
+    memory: Share,
+}
+
+impl Fork {
+    pub(super) fn projection(&self) -> &Arc<Projection> {
+        &self.projection
+    }
+
+    /// A fork with all writes so far. `None`: it does not fit in memory or cannot represent them, or the statement is cancelled.
+    pub(super) fn updated(
+        fork: Option<Box<Self>>,
+        base: &ProjectionSnapshot,
+        writes: &mut WriteSet,
+        supervisor: &dyn Supervisor,
+        bytes_max: usize,
+    ) -> Option<Box<Self>> {
+        // Counts would include a node whose deletion is pending, and the numeric id of a revived entity is not known.
+        if !writes.pending_deletes.is_empty() || writes.has_revived() {
+            return None;
+        }
+        let (mut fork, journal) = match fork.zip(writes.take_journal()) {
+            Some((fork, journal)) if journal.is_empty() => return Some(fork),
+            Some((fork, journal)) => (fork, Some(journal)),
+            None => {
+                let (editor, projection) =
+                    (ProjectionEditor::fork(&base.projection), Arc::clone(&base.projection));
+                (
+                    Box::new(Self {
+                        editor,
+                        projection,
+                        memory: Share::new(supervisor.pool().clone(), "a transaction", bytes_max),
+                    }),
+                    None,
+                )
+            }
+        };
+        let count = writes.nodes.len() + writes.edges.len();
+        fork.memory.release(usize::MAX);
+        fork.memory.try_hold(base.bytes.min(count * COPIED_BYTES) + count * ENTITY_BYTES).ok()?;
+        // Pages that the last statement has shared need not be copied again.
+        fork.projection = Arc::clone(&base.projection);
+        let entities = journal.map_or_else(
+            || writes.nodes.keys().chain(writes.edges.keys()).copied().collect(),
+            Vec::from_iter,
+        );
+        for apply in [Self::apply_node, Self::apply_edge] {
+            for step in entities.chunks(STEP_ENTITIES) {
+                supervisor.check().ok()?;
+                step.iter().try_for_each(|entity| apply(&mut fork, writes, entity))?;
+            }
+        }
+        fork.projection = Arc::new(fork.editor.snapshot());
+        Some(fork)
+    }
+
+    fn apply_node(&mut self, writes: &WriteSet, identity: &Identity) -> Option<()> {
+        match writes.nodes.get(identity) {
+            Some(Changed { now: Some(node), first, .. }) => {
+                self.editor.put_node_with_id(node, first.as_deref().and_then(numeric_id::in_block));
+            }
+            Some(_) => self.editor.remove_node(NodeId(*identity)),
+            None => {}
+        }
+        Some(())
+    }
+
+    /// `None` for an edge that was deleted by its identity alone.
+    fn apply_edge(&mut self, writes: &WriteSet, identity: &Identity) -> Option<()> {
+        match writes.edges.get(identity) {
+            Some(Changed { now: Some(edge), first, .. }) => {
+                self.editor.put_relationship_with_id(edge, first.as_deref().and_then(numeric_id::in_block));
+            }
+            Some(Changed { place, .. }) if !mutant!(M394) => {
+                let EdgePlace { source, target, kind } = place.clone()?;
+                let (id, start, end) = (RelationshipId(*identity), NodeId(source), NodeId(target));
+                self.editor.remove_relationship(&Relationship {
+                    id,
+                    kind,
+                    start,
+                    end,
+                    properties: Map::new(),
+                });
+            }
+            _ => {}
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,217 @@
+//! Records a transaction's reads in its [`ReadSet`], within its memory limit, and validates them.
+
+mod repeated;
+pub mod validation;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{placement::PartitionId, raft::GroupId};
+use kotoba_graph::{
+    mvcc::{ReadOp, ReadResponse},
+    read_set::ReadSet,
+    transaction::Seen,
+};
+use kotoba_query::{EntityKind, Pool, Selection, Share};
+use kotoba_txn::{ConflictKey, LocalReads, PropertySet, WriteScope};
+
+use crate::{read_set::repeated::RepeatedReads, reader::PartitionRead, values};
+
+/// Predicates of a read set that a savepoint copies.
+const SAVED_PREDICATES_MAX: usize = 4096;
+
+/// Residual predicates of a transaction. Further reads are recorded by their keys alone.
+const SELECTIONS_MAX: usize = 256;
+
+/// All that a transaction has read.
+#[derive(Debug)]
+pub struct Reads {
+    keys: ReadSet,
+    /// Present from feature level 10, where partitions return the versions that match its keys.
+    residual: Option<ResidualReads>,
+    /// The labels in which a seek by unique key was recorded as the node that it found.
+    unique_labels: BTreeSet<Arc<str>>,
+    memory: Share,
+    charged: usize,
+    /// Present below feature level 9, where partitions cannot validate keys.
+    repeated: Option<RepeatedReads>,
+}
+
+/// Reads whose conflict keys are only a filter: a write conflicts if one of the selections also accepts its old or its new version.
+#[derive(Clone, Debug, Default)]
+struct ResidualReads {
+    keys: ReadSet,
+    selections: Vec<Selection>,
+}
+
+/// The reads before a statement.
+#[derive(Debug)]
+pub struct ReadSavepoint(ReadSet, Option<ResidualReads>, Option<repeated::Savepoint>);
+
+impl Reads {
+    pub fn new(pool: &Pool, bytes_max: usize, level: FeatureLevel) -> Self {
+        Self {
+            keys: ReadSet::default(),
+            residual: (level >= FeatureLevel::COMMIT_IDS).then(ResidualReads::default),
+            unique_labels: BTreeSet::new(),
+            memory: Share::new(pool.clone(), "a transaction", bytes_max),
+            charged: 0,
+            repeated: (level < FeatureLevel::CHANGE_ROWS)
+                .then(|| RepeatedReads::new(pool.clone(), bytes_max)),
+        }
+    }
+
+    /// Records completed read requests.
+    pub fn add(&mut self, answered: Vec<(PartitionRead, &ReadResponse)>) {
+        self.add_questions(&Vec::from_iter(answered.iter().map(|(ask, _)| ask)));
+        for (ask, answer) in answered {
+            self.keys.add_results(ask.partition.group(), answer);
+            if let Some(repeated) = &mut self.repeated {
+                repeated.add(ask, answer);
+            }
+        }
+        self.charge();
+    }
+
+    /// Records the pages that a fragment has read on other nodes.
+    pub(crate) fn add_pushed_down(&mut self, requests: Vec<PartitionRead>) {
+        self.add_questions(&Vec::from_iter(&requests));
+        self.charge();
+        if let Some(repeated) = &mut self.repeated {
+            repeated.defer(requests);
+        }
+    }
+
+    /// Records reads that no partition has served. They count only from feature level 9.
+    pub(crate) fn add_keys(&mut self, add: impl FnOnce(&mut ReadSet)) {
+        add(&mut self.keys);
+        self.charge();
+    }
+
+    pub(crate) fn add_selection(&mut self, partitions: impl Iterator<Item = GroupId>, selection: Selection) {
+        let (kind, filter) = (selection.kind, values::filter(&selection.filter));
+        let residual = self.residual.as_mut().filter(|residual| {
+            selection.has_condition()
+                && residual.selections.len() < bound!(SELECTIONS_MAX, 2)
+                && self.memory.try_hold(selection.bytes()).is_ok()
+        });
+        let keys = residual.map_or(&mut self.keys, |residual| {
+            residual.selections.push(selection);
+            &mut residual.keys
+        });
+        match kind {
+            EntityKind::Node => keys.add(partitions, &ReadOp::NodesLike(vec![filter])),
+            EntityKind::Relationship => keys.add_edge_seek(partitions, &filter),
+        }
+        self.charge();
+    }
+
+    pub(crate) fn add_unique_label(&mut self, label: &Arc<str>) {
+        self.unique_labels.insert(Arc::clone(label));
+    }
+
+    pub(crate) fn take_unique_labels(&mut self) -> BTreeSet<Arc<str>> {
+        std::mem::take(&mut self.unique_labels)
+    }
+
+    /// Whether the transaction began at a feature level at which partitions validate conflict keys.
+    pub(crate) fn has_conflict_keys(&self) -> bool {
+        self.repeated.is_none()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all_keys().all(ReadSet::is_empty)
+    }
+
+    pub fn has_residual_predicates(&self) -> bool {
+        self.residual().is_some()
+    }
+
+    /// The partitions that were read, some of them twice.
+    pub fn partitions(&self) -> impl Iterator<Item = GroupId> {
+        self.all_keys().flat_map(ReadSet::partitions)
+    }
+
+    /// Which kinds of entities the reads depend on.
+    pub fn reach(&self) -> WriteScope {
+        if self.all_keys().all(|keys| keys.reach() == WriteScope::Nodes) {
+            WriteScope::Nodes
+        } else {
+            WriteScope::All
+        }
+    }
+
+    /// The predicates, each with whether it only filters for a residual one.
+    pub(crate) fn predicates(&self) -> impl Iterator<Item = (&[ConflictKey], bool)> {
+        self.all_keys()
+            .zip([false, true])
+            .flat_map(|(keys, is_coarse)| keys.predicates().map(move |keys| (keys, is_coarse)))
+    }
+
+    fn residual(&self) -> Option<&ResidualReads> {
+        self.residual.as_ref().filter(|residual| !residual.selections.is_empty())
+    }
+
+    fn all_keys(&self) -> impl Iterator<Item = &ReadSet> {
+        std::iter::once(&self.keys).chain(self.residual().map(|residual| &residual.keys))
+    }
+
+    fn add_questions(&mut self, requests: &[&PartitionRead]) {
+        // Many partitions get the same read operation, which is hashed once.
+        for same in requests.chunk_by(|one, next| Arc::ptr_eq(&one.question, &next.question)) {
+            self.keys.add(same.iter().map(|ask| ask.partition.group()), &same[0].question);
+        }
+    }
+
+    /// A read set that outgrows its memory becomes coarse, which costs conflicts and never fails the transaction.
+    fn charge(&mut self) {
+        let bytes = self.keys.len() * ReadSet::PREDICATE_BYTES;
+        if bytes <= self.charged {
+            return;
+        }
+        if self.memory.try_hold(bytes - self.charged).is_ok() {
+            self.charged = bytes;
+        } else {
+            self.keys.coarsen();
+            self.memory.release(std::mem::take(&mut self.charged));
+        }
+    }
+
+    /// What a one-phase commit carries, if no other partition was read.
+    pub fn within(&self, partition: PartitionId, properties: &PropertySet) -> Option<LocalReads<Seen>> {
+        match &self.repeated {
+            Some(repeated) => repeated.versions_within(partition).map(LocalReads::Versions),
+            None => match self.residual().filter(|_| !mutant!(M405)) {
+                None => self.keys.within(partition.group(), properties).map(LocalReads::Keys),
+                Some(residual) => {
+                    self.keys.within(partition.group(), properties)?;
+                    let mut keys = residual.keys.clone();
+                    keys.extend(&self.keys);
+                    keys.within(partition.group(), properties).map(LocalReads::CoarseKeys)
+                }
+            },
+        }
+    }
+
+    /// About how many entities or predicates validation handles.
+    pub fn size(&self) -> usize {
+        self.repeated.as_ref().map_or(self.keys.len(), RepeatedReads::entities)
+    }
+
+    /// `None` if the reads are too many to copy.
+    pub(crate) fn savepoint(&self) -> Option<ReadSavepoint> {
+        let repeated = match &self.repeated {
+            Some(repeated) => Some(repeated.savepoint()?),
+            None => None,
+        };
+        (self.keys.len() <= bound!(SAVED_PREDICATES_MAX, 8))
+            .then(|| ReadSavepoint(self.keys.clone(), self.residual.clone(), repeated))
+    }
+
+    pub(crate) fn roll_back_to(&mut self, ReadSavepoint(keys, residual, savepoint): ReadSavepoint) {
+        (self.keys, self.residual) = (keys, residual);
+        if let Some((repeated, savepoint)) = self.repeated.as_mut().zip(savepoint) {
+            repeated.roll_back_to(savepoint);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Lookups for readers that work on rows and not on column batches. They return dense ids, and record no read.
+
+use std::sync::Arc;
+
+use super::{Bounds, Cell, DenseId, End, EntityKind, IndexKey, Projection};
+use crate::{
+    eval::equal,
+    graph::{Direction, Expansion, NodeFilter},
+    value::NodeId,
+};
+
+/// Nodes of a label up to which a seek needs no index.
+const SCANNED_MAX: u64 = 64;
+
+/// Where a page of hops ends: the place of its node, the adjacency list, and the rank there.
+type HopPosition = (usize, usize, usize);
+
+/// The place of a hop's first node in its expansion, its relationship, and its far node.
+type DenseHop = (usize, DenseId, DenseId);
+
+impl Projection {
+    /// The nodes that may pass a filter: the caller checks those of which only the store has a value.
+    ///
+    /// # Errors
+    /// The index that the seek needs, if that can be built.
+    #[doc(hidden)]
+    pub fn seek_nodes(&self, filter: &NodeFilter) -> Result<Vec<DenseId>, Option<IndexKey>> {
+        let (table, Some(labels)) = (&self.nodes, self.labels_named(&filter.labels)) else {
+            return Ok(Vec::new());
+        };
+        let wanted = |name: &Arc<str>| {
+            filter.equal.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone())
+        };
+        let indexes = self.indexes.iter().filter(|index| {
+            index.key.kind == EntityKind::Node
+                && index.key.tag.as_ref().is_none_or(|tag| filter.labels.contains(tag))
+        });
+        let seeks = indexes.filter_map(|index| {
+            let known = Vec::from_iter(index.key.properties.iter().map_while(wanted));
+            let ranks = (!known.is_empty()).then(|| index.seek(&known, &Bounds::default()))?;
+            (known.len() == filter.equal.len() || ranks.len() as u64 <= bound!(SCANNED_MAX))
+                .then_some((index, ranks))
+        });
+        let rarest = labels.iter().copied().min_by_key(|label| table.members(Some(*label)).count);
+        let mut ids = Vec::new();
+        if let Some((index, ranks)) = seeks.min_by_key(|(_, ranks)| ranks.len()) {
+            ids.extend(index.entries.iter_from(ranks.start).take(ranks.len()).map(|entry| entry.id));
+        } else if table.members(rarest).count <= bound!(SCANNED_MAX) {
+            table
+                .members(rarest)
+                .pages
+                .iter_from(0)
+                .for_each(|page| table.scan_page(*page, &labels, &mut ids));
+        } else {
+            let tag = rarest.map(|tag| Arc::clone(table.tags.name(tag)));
+            let properties = filter.equal.iter().map(|(name, _)| Arc::clone(name)).collect();
+            let key = IndexKey { kind: EntityKind::Node, tag, properties };
+            return Err(Some(key).filter(|key| !key.properties.is_empty() && key.is_buildable(table)));
+        }
+        ids.retain(|id| table.has_tags(*id, &labels) && self.may_have_values(*id, filter));
+        Ok(ids)
+    }
+
+    /// Like [`Self::seek_nodes`], in one page of a scan. Also returns whether there is a next page.
+    #[doc(hidden)]
+    pub fn scan_nodes(&self, filter: &NodeFilter, page: usize) -> (Vec<DenseId>, bool) {
+        let (table, Some(labels)) = (&self.nodes, self.labels_named(&filter.labels)) else {
+            return (Vec::new(), false);
+        };
+        let rarest = labels.iter().copied().min_by_key(|label| table.members(Some(*label)).count);
+        let (pages, mut ids) = (&table.members(rarest).pages, Vec::new());
+        pages.get(page).inspect(|page| table.scan_page(**page, &labels, &mut ids));
+        ids.retain(|id| self.may_have_values(*id, filter));
+        (ids, page + 1 < pages.len())
+    }
+
+    fn may_have_values(&self, node: DenseId, filter: &NodeFilter) -> bool {
+        filter.equal.iter().all(|(name, wanted)| {
+            self.nodes.properties.number(name).is_some_and(|property| match self.nodes.cell(node, property) {
+                Cell::Value(value) => equal(&value, wanted) == Some(true),
+                Cell::Stored => true,
+            })
+        })
+    }
+
+    /// One page of the relationships of some types or of all, and whether there may be a next one.
+    #[doc(hidden)]
+    pub fn scan_relationships(&self, kinds: &[Arc<str>], mut page: usize) -> (Vec<DenseId>, bool) {
+        let (table, mut ids) = (&self.relationships, Vec::new());
+        for pages in self.types_named(kinds).into_iter().map(|tag| &table.members(Some(tag)).pages) {
+            if let Some(page) = pages.get(page) {
+                table.scan_page(*page, &[], &mut ids);
+                return (ids, true);
+            }
+            page -= pages.len();
+        }
+        (ids, false)
+    }
+
+    /// The relationships from one node to another, by a binary search for each type.
+    #[doc(hidden)]
+    pub fn relationships_between(&self, ends: [NodeId; 2], kinds: &[Arc<str>]) -> Vec<DenseId> {
+        let [Some(source), Some(target)] = ends.map(|node| self.find_node(node)) else { return Vec::new() };
+        let of_type = |tag| {
+            let links = self.relationship_type(tag).lists_at(End::Source).of(source);
+            links
+                .iter_from(links.partition_point(|link| link.node < target))
+                .take_while(move |link| link.node == target)
+        };
+        self.types_named(kinds).into_iter().flat_map(of_type).map(|link| link.relationship).collect()
+    }
+
+    /// One page of an expansion's hops, whatever their far nodes are like, and where the next begins.
+    #[doc(hidden)]
+    pub fn hops(
+        &self,
+        Expansion { from, direction, kinds, .. }: &Expansion,
+        (first, mut first_list, mut rank): HopPosition,
+        limit: usize,
+    ) -> (Vec<DenseHop>, Option<HopPosition>) {
+        let ends = [(End::Source, Direction::In), (End::Target, Direction::Out)];
+        let ends = ends.iter().filter(|(_, excluded)| direction != excluded);
+        let lists = Vec::from_iter(
+            self.types_named(kinds).into_iter().flat_map(|tag| ends.clone().map(move |(end, _)| (tag, *end))),
+        );
+        let mut found = Vec::new();
+        for (place, node) in from.iter().enumerate().skip(first) {
+            let Some(node) = self.find_node(*node) else { continue };
+            for (list, (tag, end)) in lists.iter().enumerate().skip(std::mem::take(&mut first_list)) {
+                let (links, start) =
+                    (self.relationship_type(*tag).lists_at(*end).of(node), std::mem::take(&mut rank));
+                // A self-loop is in both lists of its node.
+                let skips_loops = *direction == Direction::Both && *end == End::Target;
+                for (rank, link) in (start..).zip(links.iter_from(start)) {
+                    if found.len() == limit {
+                        return (found, Some((place, list, rank)));
+                    }
+                    found.extend((!skips_loops || link.node != node).then_some((
+                        place,
+                        link.relationship,
+                        link.node,
+                    )));
+                }
+            }
+        }
+        (found, None)
+    }
+}

@@ -1,0 +1,79 @@
+//! Transactions of several random statements on real nodes, with a projection and without, compared with the evaluator.
+
+use kotoba_db_cluster::{Parameters, ResourceLimits};
+
+use super::{
+    Case,
+    model::{Model, Row},
+    outcome::{Expected, engine_row, parameters},
+    setting,
+};
+use crate::cluster::{Cluster, with_limits};
+
+const STATEMENTS: usize = 6;
+
+/// A graph, and statements of which every second one changes it. None fails.
+fn transaction(seed: u64) -> Option<(Case, Vec<(String, Expected)>)> {
+    let (case, mut model, mut steps) = (Case::from_seed(seed << 16), Model::default(), Vec::new());
+    model.query(&case.setup, &Row::new()).ok()?;
+    for statement in (1..1 << 10).map(|draw| Case::from_seed(seed << 16 | draw).statement) {
+        let mut next = model.fork();
+        let Ok(expected) = Expected::after(&mut next, &statement) else { continue };
+        if expected
+            .result
+            .as_ref()
+            .is_ok_and(|rows| if steps.len() % 2 == 0 { expected.changes_graph } else { !rows.is_empty() })
+        {
+            model = next;
+            steps.push((statement.to_string(), expected));
+        }
+        if steps.len() == STATEMENTS {
+            return Some((case, steps));
+        }
+    }
+    None
+}
+
+/// Returns the share of the transactions that were on the projection after their writes.
+async fn compare(cluster: &Cluster) -> f64 {
+    let (count, mut projected) = (setting("CYPHER_TRANSACTIONS", 20), 0_u32);
+    for (seed, (case, steps)) in
+        (setting("CYPHER_SEED", 0)..).filter_map(|seed| Some((seed, transaction(seed)?))).take(count)
+    {
+        cluster.emptied().await.query(Case::INDEX).await;
+        let mut script = case.setup.to_string();
+        cluster.next_node().query(&script, parameters()).await.unwrap();
+        let mut open = cluster.next_node().begin().await.unwrap();
+        for (text, expected) in &steps {
+            script = format!("{script};\n{text}");
+            let table = open
+                .run(text, parameters())
+                .await
+                .unwrap_or_else(|error| panic!("CYPHER_SEED={seed}\n{script}\n{error}"));
+            let difference =
+                expected.result_difference(Ok(table.rows.iter().map(|row| engine_row(row)).collect()));
+            assert_eq!(difference, None, "CYPHER_SEED={seed}\n{script}");
+        }
+        let plan = open.run("EXPLAIN MATCH (n) RETURN n", Parameters::new()).await.unwrap().summary.plan;
+        projected += u32::from(format!("{plan:?}").contains("in the projection"));
+        open.commit().await.unwrap();
+        assert_eq!(
+            steps[STATEMENTS - 1].1.graph_difference(cluster).await,
+            None,
+            "CYPHER_SEED={seed}\n{script}"
+        );
+    }
+    f64::from(projected) / count as f64
+}
+
+#[test]
+fn on_the_projection() {
+    with_limits(3, &ResourceLimits::default(), async |cluster| assert!(compare(cluster).await > 0.9));
+}
+
+#[test]
+fn on_the_store() {
+    let mut limits = ResourceLimits::default();
+    limits.projection_memory_bytes = Some(0);
+    with_limits(3, &limits, async |cluster| assert_eq!(compare(cluster).await, 0.0));
+}
