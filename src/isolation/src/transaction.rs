@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
-use kotoba_query::{Benefit, Projection, Statement};
+use kotoba_query::{Benefit, Failure, Projection, Statement};
 use kotoba_txn::{Attempt, PropertySet, Timestamp};
 
 use crate::{
@@ -162,16 +162,16 @@ impl Transaction {
     }
 
     /// Like [`Self::attach_projection`], for the next statement.
-    pub async fn begin_statement(&mut self, statement: &Statement) -> Option<bool> {
+    pub async fn begin_statement(&mut self, statement: &Statement) -> Result<Option<bool>, Failure> {
         self.statements += 1;
         self.attach_projection(statement).await
     }
 
     /// Gets the projection with the transaction's writes, if that is worth the wait. Returns whether the statement has it, if it wants it.
-    pub async fn attach_projection(&mut self, statement: &Statement) -> Option<bool> {
+    pub async fn attach_projection(&mut self, statement: &Statement) -> Result<Option<bool>, Failure> {
         let benefit = statement.benefit();
         if benefit < Benefit::Small || !self.can_use_projection() {
-            return None;
+            return Ok(None);
         }
         let wait = if self.snapshot.locality() == Locality::Closed {
             ProjectionWait::Closed
@@ -189,9 +189,9 @@ impl Transaction {
             self.offer_projection(&projection, self.is_autocommit || benefit == Benefit::Large);
         }
         if let Some(pin) = self.snapshot.pin().filter(|_| !self.write_set.is_empty()) {
-            pin.update_fork(&mut self.write_set, &*self.supervisor, self.options.bytes_max);
+            pin.update_fork(&mut self.write_set, &*self.supervisor, self.options.bytes_max)?;
         }
-        Some(self.current_projection().is_some())
+        Ok(Some(self.current_projection().is_some()))
     }
 
     /// The statement holds no projection any more.

@@ -77,3 +77,16 @@ fn on_the_store() {
     limits.projection_memory_bytes = Some(0);
     with_limits(3, &limits, async |cluster| assert_eq!(compare(cluster).await, 0.0));
 }
+
+/// Updating the fork outlasts the time that a statement may spend in its caller's task.
+#[test]
+fn a_statement_that_moves_to_another_thread_keeps_the_fork() {
+    with_limits(1, &ResourceLimits::default(), async |cluster| {
+        let mut open = cluster.next_node().begin().await.unwrap();
+        for text in ["MATCH (n) RETURN count(n.i)", "UNWIND range(1, 5000) AS i CREATE (:A {i: i})"] {
+            open.run(text, Parameters::new()).await.unwrap();
+        }
+        let plan = open.run("EXPLAIN MATCH (n) RETURN n", Parameters::new()).await.unwrap().summary.plan;
+        assert!(format!("{plan:?}").contains("in the projection"), "{plan:?}");
+    });
+}

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use kotoba_graph::{mvcc::Identity, numeric_id};
-use kotoba_query::{Map, NodeId, Projection, ProjectionEditor, Relationship, RelationshipId, Share};
+use kotoba_query::{Failure, Map, NodeId, Projection, ProjectionEditor, Relationship, RelationshipId, Share};
 
 use super::ProjectionSnapshot;
 use crate::{
@@ -30,20 +30,20 @@ impl Fork {
         &self.projection
     }
 
-    /// A fork with all writes so far. `None`: it does not fit in memory or cannot represent them, or the statement is cancelled.
+    /// A fork with all writes so far. `None`: it does not fit in memory or cannot represent them.
     pub(super) fn updated(
         fork: Option<Box<Self>>,
         base: &ProjectionSnapshot,
         writes: &mut WriteSet,
         supervisor: &dyn Supervisor,
         bytes_max: usize,
-    ) -> Option<Box<Self>> {
+    ) -> Result<Option<Box<Self>>, Failure> {
         // Counts would include a node whose deletion is pending, and the numeric id of a revived entity is not known.
         if !writes.pending_deletes.is_empty() || writes.has_revived() {
-            return None;
+            return Ok(None);
         }
         let (mut fork, journal) = match fork.zip(writes.take_journal()) {
-            Some((fork, journal)) if journal.is_empty() => return Some(fork),
+            Some((fork, journal)) if journal.is_empty() => return Ok(Some(fork)),
             Some((fork, journal)) => (fork, Some(journal)),
             None => {
                 let (editor, projection) =
@@ -60,7 +60,9 @@ impl Fork {
         };
         let count = writes.nodes.len() + writes.edges.len();
         fork.memory.release(usize::MAX);
-        fork.memory.try_hold(base.bytes.min(count * COPIED_BYTES) + count * ENTITY_BYTES).ok()?;
+        if fork.memory.try_hold(base.bytes.min(count * COPIED_BYTES) + count * ENTITY_BYTES).is_err() {
+            return Ok(None);
+        }
         // Pages that the last statement has shared need not be copied again.
         fork.projection = Arc::clone(&base.projection);
         let entities = journal.map_or_else(
@@ -69,12 +71,14 @@ impl Fork {
         );
         for apply in [Self::apply_node, Self::apply_edge] {
             for step in entities.chunks(STEP_ENTITIES) {
-                supervisor.check().ok()?;
-                step.iter().try_for_each(|entity| apply(&mut fork, writes, entity))?;
+                supervisor.check()?;
+                if step.iter().try_for_each(|entity| apply(&mut fork, writes, entity)).is_none() {
+                    return Ok(None);
+                }
             }
         }
         fork.projection = Arc::new(fork.editor.snapshot());
-        Some(fork)
+        Ok(Some(fork))
     }
 
     fn apply_node(&mut self, writes: &WriteSet, identity: &Identity) -> Option<()> {

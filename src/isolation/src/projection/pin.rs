@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use kotoba_query::Projection;
+use kotoba_query::{Failure, Projection};
 use kotoba_txn::Timestamp;
 
 use super::{ProjectionSnapshot, fork::Fork};
@@ -76,16 +76,22 @@ impl ProjectionPin {
     }
 
     /// Applies the latest writes to the fork. Without one afterwards, statements take the write set as an overlay.
-    pub(crate) fn update_fork(&self, writes: &mut WriteSet, supervisor: &dyn Supervisor, bytes_max: usize) {
+    pub(crate) fn update_fork(
+        &self,
+        writes: &mut WriteSet,
+        supervisor: &dyn Supervisor,
+        bytes_max: usize,
+    ) -> Result<(), Failure> {
         let (snapshot, fork) = {
             let mut state = self.state();
-            let Some(snapshot) = state.snapshot.clone() else { return };
+            let Some(snapshot) = state.snapshot.clone() else { return Ok(()) };
             state.is_in_use = true;
             (snapshot, state.fork.take())
         };
         // The supervisor may block this thread, so the lock is not held.
-        let fork = Fork::updated(fork, &snapshot, writes, supervisor, bytes_max);
+        let fork = Fork::updated(fork, &snapshot, writes, supervisor, bytes_max)?;
         self.state().fork = fork;
+        Ok(())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -62,7 +62,7 @@ impl Transaction {
         self.manager.lock(&activity, self.core.attempt(), footprint.clone(), false).await;
         self.refresh_snapshot(footprint).await.map_err(failure)?;
         self.expect_statements();
-        self.core.attach_projection(statement).await;
+        self.core.attach_projection(statement).await?;
         Ok(None)
     }
 

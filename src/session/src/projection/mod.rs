@@ -24,7 +24,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
 use kotoba_isolation::{
     ProjectionWait,
     projection::{ProjectionPin, ProjectionSnapshot},
@@ -289,7 +288,7 @@ impl Transaction {
     /// If the transaction is aborted meanwhile.
     pub(crate) async fn begin_statement(&mut self, statement: &Statement) -> Result<(), Failure> {
         let metrics = &self.manager.router.handle.shared.metrics.projection;
-        match self.activity.within(pin!(self.core.begin_statement(statement).map(Ok::<_, Failure>))).await? {
+        match self.activity.within(pin!(self.core.begin_statement(statement))).await? {
             Some(true) => _ = metrics.hits.inc(),
             Some(false) if self.manager.may_have_projection() => _ = metrics.misses.inc(),
             _ => {}

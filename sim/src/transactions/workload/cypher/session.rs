@@ -53,7 +53,10 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
         let mut session = Session::begin(client, run, Some(age)).await;
         let Session { mailbox, transaction, .. } = &mut session;
         for step in transcript.begin_replay(transaction) {
-            mailbox.drive(client, transaction.begin_statement(&step.statement)).await;
+            mailbox
+                .drive(client, transaction.begin_statement(&step.statement))
+                .await
+                .expect("nothing interrupts it");
             if unless_conflict(mailbox.drive(client, step.replay(&mut *transaction)).await) != Some(true) {
                 return false;
             }
@@ -105,7 +108,7 @@ impl<'a> Session<'a> {
         let Self { client, run, mailbox, transaction, .. } = self;
         let parse = || Arc::new(Statement::parse(query.text).expect("the statement is valid"));
         let statement = Arc::clone(run.statements.borrow_mut().entry(query.text).or_insert_with(parse));
-        mailbox.drive(client, transaction.begin_statement(&statement)).await;
+        mailbox.drive(client, transaction.begin_statement(&statement)).await.expect("nothing interrupts it");
         if client.chance(if result == 0 { 100 } else { 300 })
             && let Some(savepoint) = transaction.savepoint()
         {
@@ -116,7 +119,10 @@ impl<'a> Session<'a> {
             faults::stall(&client.sim).await;
             let snapshot = fresh_snapshot(client, run, mailbox).await;
             (mailbox.drive(client, transaction.refresh(snapshot)).await == Ok(true)).then_some(())?;
-            mailbox.drive(client, transaction.attach_projection(&statement)).await;
+            mailbox
+                .drive(client, transaction.attach_projection(&statement))
+                .await
+                .expect("nothing interrupts it");
         }
         let (rows, summary) = unless_conflict(
             mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
