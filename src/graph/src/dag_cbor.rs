@@ -343,18 +343,15 @@ impl<'a> Reader<'a> {
 
     /// Expects this key next.
     pub(crate) fn key(&mut self, name: &str) -> Result<(), DagCborError> {
-        if self.takes_key(name)? { Ok(()) } else { self.fault(DagCborFault::Unexpected) }
+        let at = self.at;
+        if self.text()? == name { Ok(()) } else { Err(DagCborError { at, fault: DagCborFault::Unexpected }) }
     }
 
     /// Takes this key if it comes next.
     pub(crate) fn takes_key(&mut self, name: &str) -> Result<bool, DagCborError> {
         let at = self.at;
-        let text = self.text_bytes()?;
-        let comes = text == name.as_bytes();
+        let comes = self.text()? == name;
         if !comes {
-            if !text.is_ascii() && std::str::from_utf8(text).is_err() {
-                return self.fault(DagCborFault::Text);
-            }
             self.at = at;
         }
         Ok(comes)

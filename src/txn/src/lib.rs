@@ -34,7 +34,6 @@ mod conflict;
 mod coordinator;
 mod fence;
 mod footprint;
-mod leadership;
 mod lock_resolver;
 mod lock_table;
 mod oracle;
@@ -55,7 +54,6 @@ pub use self::{
     coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
     fence::{Fence, LogEnd},
     footprint::Footprint,
-    leadership::{Leadership, TermReport},
     lock_resolver::{LockAction, LockResolver, Reader},
     lock_table::{HotKeys, LockStatus, LockTable},
     oracle::{ClockReading, LeaderWindow, Oracle, Requester},

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     TransactionManager,
-    calls::{self, Call, Reply},
+    calls::{Call, Reply},
     supervision::activity::{Abort, Activity},
 };
 
@@ -75,10 +75,10 @@ impl TransactionManager {
     }
 
     async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {
-        if peer == self.router.peer() {
+        if peer == self.peer() {
             return Some(self.scrubbed());
         }
-        match calls::send(&self.router, peer, || Call::Scrubbed, SILENCE_MAX).await {
+        match self.call(peer, || Call::Scrubbed, SILENCE_MAX).await {
             Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
             _ => None,
         }

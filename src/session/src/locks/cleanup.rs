@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::resolver::IntentResolver;
+use crate::TransactionManager;
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -41,25 +41,25 @@ struct Cleanup {
 }
 
 /// Scans the partitions that this node leads, as long as it runs.
-pub(crate) async fn run(resolver: Weak<IntentResolver>) {
+pub(crate) async fn run(transactions: Weak<TransactionManager>) {
     let mut cleanups = BTreeMap::<(PartitionId, Leftover), Cleanup>::new();
     loop {
         sleep(SCAN_INTERVAL).await;
-        let Some(resolver) = resolver.upgrade() else { return };
-        if resolver.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
+        let Some(transactions) = transactions.upgrade() else { return };
+        if transactions.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
             continue;
         }
         let mut before = std::mem::take(&mut cleanups);
-        for key in resolver.leftovers() {
+        for key in transactions.leftovers() {
             let mut cleanup =
                 before.remove(&key).unwrap_or_else(|| Cleanup { first_seen: Instant::now(), task: None });
             let (Leftover::Record { attempt, .. } | Leftover::Locks(Holder { attempt, .. })) = key.1;
-            let is_expired = cleanup.first_seen.elapsed() >= resolver.lock_timeout(attempt);
+            let is_expired = cleanup.first_seen.elapsed() >= transactions.lock_timeout(attempt);
             if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
-                let (resolver, (partition, leftover)) = (Arc::clone(&resolver), key.clone());
+                let (transactions, (partition, leftover)) = (Arc::clone(&transactions), key.clone());
                 cleanup.task = Some(kotoba_runtime::spawn(async move {
                     // After a failure the next scan finds the leftover again.
-                    let outcome = resolver.clean_up(partition, &leftover).await;
+                    let outcome = transactions.clean_up(partition, &leftover).await;
                     kotoba_runtime::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
                 }));
             }
@@ -71,12 +71,10 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>) {
     }
 }
 
-impl IntentResolver {
+impl TransactionManager {
     fn leftovers(&self) -> Vec<(PartitionId, Leftover)> {
         let mut leftovers = Vec::new();
-        for partition in
-            self.router.partitions().filter(|partition| self.router.routing.leads(partition.group()))
-        {
+        for partition in self.partitions().filter(|partition| self.router.routing.leads(partition.group())) {
             let Ok((records, holders)) = self.router.reads.left_of_transactions(partition) else {
                 continue;
             };
@@ -93,8 +91,8 @@ impl IntentResolver {
     /// Waits while a transaction renews its locks, and then aborts it unless it has committed.
     async fn clean_up_locks(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
         let (mut resolver, mut is_large) = (LockResolver::default(), false);
-        while self.router.can_stage() {
-            match self.record(holder, self.router.deadline()).await? {
+        while self.can_stage() {
+            match self.record(holder, self.deadline()).await? {
                 Some(Record::Committed { at, .. }) if is_large => {
                     let finish = Entry::Finish { attempt: holder.attempt, decision: Some(at) };
                     return self.resolve_many(partition, &finish).await;
@@ -104,7 +102,7 @@ impl IntentResolver {
             }
             sleep(self.lock_timeout(holder.attempt)).await;
         }
-        self.remove(partition, holder, self.router.deadline()).await
+        self.remove(partition, holder, self.deadline()).await
     }
 
     async fn clean_up(&self, partition: PartitionId, leftover: &Leftover) -> Result<(), ClusterError> {
@@ -113,13 +111,13 @@ impl IntentResolver {
             Leftover::Record { attempt, commit_ts, ref secondaries } => {
                 for &secondary in secondaries {
                     let finished = self
-                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.router.deadline())
+                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.deadline())
                         .await;
                     if !mutant!(M254) {
                         finished?;
                     }
                 }
-                self.resolve(partition, &Entry::Forget(attempt), self.router.deadline()).await
+                self.resolve(partition, &Entry::Forget(attempt), self.deadline()).await
             }
         }
     }

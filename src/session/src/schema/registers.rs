@@ -11,7 +11,7 @@ use kotoba_consensus::{
     raft::GroupId,
 };
 use kotoba_db_cluster_proto::v1;
-use kotoba_node::routing::{Route, Router};
+use kotoba_node::routing::Route;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
@@ -20,29 +20,18 @@ use kotoba_rpc::{
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use crate::{PAUSE, commit::proposal::ANSWER, random_bytes, timestamp::client::TimestampClient};
+use crate::{PAUSE, TransactionManager, commit::proposal::ANSWER, random_bytes};
 
-/// A node's access to the registers.
-#[derive(Debug)]
-pub(crate) struct RegisterClient {
-    router: Arc<Router>,
-    timestamps: Arc<TimestampClient>,
-}
-
-impl RegisterClient {
-    pub(crate) fn new(router: Arc<Router>, timestamps: Arc<TimestampClient>) -> Self {
-        Self { router, timestamps }
-    }
-
+impl TransactionManager {
     /// The registers with every change that was acknowledged before the call.
     ///
     /// # Errors
     /// If the meta group has no leader, or the cluster no registers yet.
-    pub(crate) fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
+    pub fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
         Box::pin(async move {
-            let until = self.router.deadline();
-            self.router.await_level(FeatureLevel::CATALOGUE, until).await?;
-            self.timestamps.allocate_timestamp(until).await?;
+            let until = self.deadline();
+            self.await_level(FeatureLevel::CATALOGUE, until).await?;
+            self.allocate_timestamp(until).await?;
             Ok(self.router.handle.shared.registers())
         })
     }
@@ -95,7 +84,7 @@ impl RegisterClient {
     /// Proposes a change until the registers show its outcome.
     async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
         let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };
-        let (until, mut attempt) = (self.router.deadline(), 0);
+        let (until, mut attempt) = (self.deadline(), 0);
         while !left(until).is_zero() {
             // The response may be lost, and says less than the registers do.
             let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
@@ -123,7 +112,7 @@ impl RegisterClient {
     }
 
     /// Proposes a change to the meta group, which this node leads.
-    pub(crate) fn answer_set(
+    pub fn answer_set(
         &self,
         request: v1::SetRegisterRequest,
     ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {

@@ -14,7 +14,6 @@ mod compaction;
 mod generation;
 mod hash_memtable;
 mod leftovers;
-mod lookup_cache;
 mod manifest;
 mod read;
 mod rebuild;
