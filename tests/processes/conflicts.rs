@@ -273,6 +273,20 @@ async fn with_one_partition_a_commit_is_one_log_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_that_writes_one_partition_takes_no_locks_wherever_it_has_read() {
+    let (cluster, bolt) = start(3, 4, &[]).await;
+    let mut driver = driver(&bolt[0]);
+    driver.run("CREATE (:Counter {id: 1, n: 0})", &[]).unwrap();
+    for _ in 0..8 {
+        driver.run("MATCH (c:Counter {id: 1}) SET c.n = c.n + 1", &[]).unwrap();
+    }
+    // Only the name of a one-phase commit has a serial number. A closing round can make any single attempt fail.
+    let one_phase = "MATCH (c:Counter) CALL db.history(c) YIELD commit WHERE commit CONTAINS '.' RETURN sign(count(*) - 1) AS x";
+    assert_count(&mut driver, one_phase, 1);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_stream_their_input_from_the_first_snapshot() {
     let (cluster, bolt) = start(1, 4, &["--statement-memory=4MiB"]).await;
     let mut driver = driver(&bolt[0]);

@@ -79,7 +79,15 @@ fn entry(partition: &Partition, choices: &mut Choices<'_>) -> Entry {
         2 if at.0 % 3 == 1 => {
             let questions = samples::questions();
             let reads = samples::read_keys(&questions[choices.place(questions.len())]);
-            Entry::OnePhase { from: at, reads, writes: writes(choices) }
+            match at.0 % 2 {
+                0 => Entry::OnePhase { from: at, reads, writes: writes(choices) },
+                _ => Entry::OnePhaseAt {
+                    from: at,
+                    at: Timestamp(at.0.saturating_add(1)),
+                    reads,
+                    writes: writes(choices),
+                },
+            }
         }
         2 => {
             let read =

@@ -79,6 +79,19 @@ pub(super) async fn stall(sim: &Sim) {
     }
 }
 
+/// May depose the leader at which a reader has met an intent, and pause the reader while others resolve that.
+pub(super) async fn isolate_reader(sim: &Sim, partition: usize) {
+    let is_isolated = sim.with(|world| {
+        let is_due =
+            world.has_faults() && world.choices.chance(Topic::Aim, 60, world.profile.isolated_readers);
+        let successor = (world.partitions[partition].leader.replica + 1) % REPLICAS;
+        is_due.then(|| elect(world, partition, successor, 0)).is_some()
+    });
+    if is_isolated {
+        sim.sleep(600).await;
+    }
+}
+
 /// May move the remote partition back, just before a commit that needs to lead all.
 pub(super) fn aim_at_single_node_commit(world: &mut World, mut read: impl Iterator<Item = usize>) {
     if let Some(remote) = read.find(|partition| world.remote == Some(*partition))

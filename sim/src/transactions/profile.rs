@@ -40,6 +40,10 @@ pub(crate) struct Profile {
     pub(crate) reservation: u64,
     /// Whether sessions let partitions discard outcomes. A slow request prevents that in production.
     pub(crate) acknowledges: bool,
+    /// Whether commits that have read other partitions try one phase. A node stops that while it fails.
+    pub(crate) tries_one_phase: bool,
+    /// Whether requests to the oracle come from voters of its group.
+    pub(crate) has_term_reports: bool,
     /// The longest pause between two operations of a client.
     pub(crate) think_time: u64,
     pub(crate) lock_timeout: u64,
@@ -52,6 +56,8 @@ pub(crate) struct Profile {
     pub(crate) random_faults: u32,
     /// Faults at the steps of reads and commits.
     pub(crate) aimed_faults: u32,
+    /// Elections that cut off a reader which has just met an intent, together with the leader.
+    pub(crate) isolated_readers: u32,
     pub(crate) coordinator_crashes: u32,
     pub(crate) stalls: u32,
     pub(crate) delays: u32,
@@ -86,6 +92,8 @@ impl Profile {
             bounds: if choices.chance(topic, 5, 750) { choices.below(topic, 6, 1 << 16) } else { 0 },
             reservation: choices.one_of(topic, 7, &[8, 2, 32]),
             acknowledges: choices.chance(topic, 8, 500),
+            tries_one_phase: choices.chance(topic, 60, 500),
+            has_term_reports: choices.chance(topic, 61, 400),
             think_time: choices.one_of(topic, 9, &think_times),
             lock_timeout: choices.one_of(topic, 10, &[1_500, 500, 100]),
             request_timeout: choices.one_of(topic, 11, &[20_000, 4_000, 1_200]),
@@ -93,6 +101,7 @@ impl Profile {
             singles: choices.one_of(topic, 13, &[150, 350, 650]),
             random_faults: choices.one_of(topic, 14, &[0, 100, 400]),
             aimed_faults: choices.one_of(topic, 15, &[0, 15, 60]),
+            isolated_readers: if choices.chance(topic, 62, 120) { 400 } else { 0 },
             coordinator_crashes: choices.one_of(topic, 16, &[0, 20, 80]),
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),

@@ -173,12 +173,6 @@ impl Marks {
         writer.value(&Value::Array(self.labels.iter().cloned().map(Value::String).collect()))
     }
 
-    /// Reads both, where they are. Returns how many entries that were.
-    fn read(&mut self, reader: &mut Reader<'_>) -> Result<u64, DagCborError> {
-        let types = self.read_types(reader)?;
-        Ok(types + self.read_labels(reader)?)
-    }
-
     fn read_types(&mut self, reader: &mut Reader<'_>) -> Result<u64, DagCborError> {
         if !reader.takes_key("types")? {
             return Ok(0);
@@ -285,11 +279,11 @@ impl NodeBlock {
     }
 
     fn decode_rest(mut fields: Fields<'_>, marks: &mut Marks) -> Result<Self, DagCborError> {
-        fields.optional += marks.read(&mut fields.reader)?;
+        fields.read_marks(marks)?;
         let reader = &mut fields.reader;
         reader.key("properties")?;
-        let properties = reader.properties()?;
-        let key = fields.key.map(str::to_owned);
+        let properties = fields.depth.properties(reader)?;
+        let key = fields.owned_key();
         fields.end(2)?;
         Ok(Self { key, properties })
     }
@@ -346,12 +340,12 @@ impl EdgeBlock {
         reader.key("target")?;
         let target = reader.link()?;
         reader.key("properties")?;
-        let properties = reader.properties()?;
+        let properties = fields.depth.properties(reader)?;
         reader.key("source_generation")?;
         let source_generation = Generation(reader.unsigned()?);
         reader.key("target_generation")?;
         let target_generation = Generation(reader.unsigned()?);
-        marks.edge_key = fields.key.map(str::to_owned);
+        marks.edge_key = fields.owned_key();
         fields.end(Self::ENTRIES)?;
         Ok(Self { label, source, target, source_generation, target_generation, properties })
     }
@@ -393,7 +387,7 @@ impl VersionBlock {
     }
 
     fn decode_rest(mut fields: Fields<'_>, marks: &mut Marks) -> Result<Self, DagCborError> {
-        fields.optional += marks.read(&mut fields.reader)?;
+        fields.read_marks(marks)?;
         let reader = &mut fields.reader;
         reader.key("deleted")?;
         let deleted = reader.boolean()?;
@@ -404,7 +398,8 @@ impl VersionBlock {
         reader.key("generation")?;
         let generation = Generation(reader.unsigned()?);
         reader.key("properties")?;
-        let properties = reader.properties()?;
+        // A tombstone must have none, which its readers check.
+        let properties = if deleted { Depth::Values } else { fields.depth }.properties(reader)?;
         if fields.key.is_some() {
             return Err(unexpected());
         }
@@ -413,9 +408,33 @@ impl VersionBlock {
     }
 }
 
+/// How much of a block is decoded. The rest is left empty.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Its kind, links and generations. Only for a block that was checked before.
+    Outline,
+    /// Also its key and marks. The properties are checked.
+    Marks,
+    Values,
+}
+
+impl Depth {
+    fn properties(self, reader: &mut Reader<'_>) -> Result<Properties, DagCborError> {
+        match self {
+            Self::Outline => {
+                (0..reader.map()?).try_for_each(|_| reader.skip().and_then(|()| reader.skip()))?;
+            }
+            Self::Marks => reader.check_properties()?,
+            Self::Values => return reader.properties(),
+        }
+        Ok(Properties::new())
+    }
+}
+
 /// A block that is being read, behind its type.
 struct Fields<'a> {
     reader: Reader<'a>,
+    depth: Depth,
     /// Entries of the map, and those that need not be there and were.
     entries: u64,
     optional: u64,
@@ -423,6 +442,21 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
+    fn read_marks(&mut self, marks: &mut Marks) -> Result<(), DagCborError> {
+        self.optional += marks.read_types(&mut self.reader)?;
+        if self.depth != Depth::Outline {
+            self.optional += marks.read_labels(&mut self.reader)?;
+        } else if self.reader.takes_key("labels")? {
+            self.reader.skip()?;
+            self.optional += 1;
+        }
+        Ok(())
+    }
+
+    fn owned_key(&self) -> Option<String> {
+        self.key.filter(|_| self.depth != Depth::Outline).map(str::to_owned)
+    }
+
     fn end(self, required: u64) -> Result<(), DagCborError> {
         if self.entries != required + self.optional {
             return Err(unexpected());
@@ -445,13 +479,22 @@ impl Block {
     /// # Errors
     /// Where the bytes are not the canonical form of one.
     pub fn decode_with_marks(bytes: &[u8]) -> Result<(Self, Marks), DagCborError> {
+        Self::decode_to(bytes, Depth::Values)
+    }
+
+    /// Decodes a block to [`Depth::Outline`].
+    pub(crate) fn outline(bytes: &[u8]) -> Result<Self, DagCborError> {
+        Self::decode_to(bytes, Depth::Outline).map(|(block, _)| block)
+    }
+
+    pub(crate) fn decode_to(bytes: &[u8], depth: Depth) -> Result<(Self, Marks), DagCborError> {
         let mut reader = Reader::new(bytes);
         let entries = reader.map()?;
         let key = if reader.takes_key("key")? { Some(reader.text()?) } else { None };
         reader.key("type")?;
         let kind = reader.text()?;
         let mut marks = Marks::default();
-        let fields = Fields { reader, entries, optional: u64::from(key.is_some()), key };
+        let fields = Fields { reader, depth, entries, optional: u64::from(key.is_some()), key };
         let block = match kind {
             NODE => NodeBlock::decode_rest(fields, &mut marks).map(Self::Node)?,
             EDGE => EdgeBlock::decode_rest(fields, &mut marks).map(Self::Edge)?,

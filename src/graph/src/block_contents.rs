@@ -20,6 +20,8 @@ pub struct BlockContents<'b> {
 /// A property's name, value and type tag.
 pub(crate) type Property<'b> = (&'b str, Value, Option<&'b str>);
 
+pub(crate) type EncodedProperty<'b> = (&'b str, &'b [u8], Option<&'b str>);
+
 impl<'b> BlockContents<'b> {
     pub fn read(block: &'b [u8]) -> Result<Self, DagCborError> {
         let (mut reader, mut labels, mut types) = (Reader::new(block), Vec::new(), Vec::new());
@@ -41,6 +43,25 @@ impl<'b> BlockContents<'b> {
                 _ => reader.skip()?,
             }
         }
+    }
+
+    /// Each property's name, encoded value and type tag, in canonical order.
+    pub(crate) fn encoded_properties(
+        &mut self,
+        block: &'b [u8],
+    ) -> Result<Vec<EncodedProperty<'b>>, DagCborError> {
+        let mut properties = Vec::with_capacity(8);
+        for _ in 0..self.reader.map()? {
+            let (name, start) = (self.reader.text()?, self.reader.position());
+            self.reader.skip()?;
+            properties.push((name, &block[start..self.reader.position()], self.type_of(name)));
+        }
+        Ok(properties)
+    }
+
+    fn type_of(&self, name: &str) -> Option<&'b str> {
+        let place = self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name));
+        place.ok().map(|place| self.types[place].1)
     }
 
     /// Where the encoded value of each property is in the block.
@@ -82,8 +103,7 @@ impl<'b> BlockContents<'b> {
                 self.reader.skip()?;
                 continue;
             }
-            let kind = self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name));
-            visit((name, self.reader.value()?, kind.ok().map(|place| self.types[place].1)));
+            visit((name, self.reader.value()?, self.type_of(name)));
         }
         Ok(())
     }

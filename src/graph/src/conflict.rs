@@ -152,7 +152,7 @@ impl Subject {
     }
 
     pub(super) fn of_first_block(own: &Identity, block: &[u8]) -> Result<Self, StoreError> {
-        match Block::decode(block) {
+        match Block::outline(block) {
             Ok(Block::Node(_)) => Ok(Self::Node(*own)),
             Ok(Block::Edge(edge)) => {
                 Ok(Self::edge(own, &edge.label, edge.source.digest(), edge.target.digest()))

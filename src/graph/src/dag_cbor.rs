@@ -343,15 +343,18 @@ impl<'a> Reader<'a> {
 
     /// Expects this key next.
     pub(crate) fn key(&mut self, name: &str) -> Result<(), DagCborError> {
-        let at = self.at;
-        if self.text()? == name { Ok(()) } else { Err(DagCborError { at, fault: DagCborFault::Unexpected }) }
+        if self.takes_key(name)? { Ok(()) } else { self.fault(DagCborFault::Unexpected) }
     }
 
     /// Takes this key if it comes next.
     pub(crate) fn takes_key(&mut self, name: &str) -> Result<bool, DagCborError> {
         let at = self.at;
-        let comes = self.text()? == name;
+        let text = self.text_bytes()?;
+        let comes = text == name.as_bytes();
         if !comes {
+            if !text.is_ascii() && std::str::from_utf8(text).is_err() {
+                return self.fault(DagCborFault::Text);
+            }
             self.at = at;
         }
         Ok(comes)

@@ -201,7 +201,7 @@ impl Applying<'_> {
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
         let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
-            || matches!(entry, Entry::Transact { .. } | Entry::OnePhase { .. }) && !mutant!(M270);
+            || entry.is_one_phase() && !mutant!(M270);
         if writes && terms.version < self.defined.guard.version {
             return Ok(Outcome::Refused);
         }

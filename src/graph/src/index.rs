@@ -17,32 +17,64 @@ use kotoba_storage::graph_store::KeyRange;
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Block, Cid, Value,
+    Cid, Value,
     block::Marks,
+    block_contents::{BlockContents, EncodedProperty},
+    dag_cbor::Reader,
     rows::{self, KEY_PREFIX, LABELLED, RETIRED, VALUED, label_part},
 };
 
+/// What is indexed of a node's block. Without labels, nothing is.
+#[derive(Default)]
+struct IndexedContents<'b> {
+    labels: Vec<&'b str>,
+    properties: Vec<EncodedProperty<'b>>,
+}
+
+impl<'b> IndexedContents<'b> {
+    /// Blocks are checked before they get here.
+    fn of(block: &'b [u8]) -> Self {
+        let read = || {
+            let mut contents =
+                BlockContents::read(block).ok().filter(|contents| !contents.labels.is_empty())?;
+            Some(Self { properties: contents.encoded_properties(block).ok()?, labels: contents.labels })
+        };
+        Marks::may_be_in(block).then(read).flatten().unwrap_or_default()
+    }
+
+    /// The keys of what another block does not have in the same encoding.
+    fn keys_without(&self, other: &Self, group: GroupId, node: Cid) -> BTreeSet<Vec<u8>> {
+        let labels = self.labels.iter().filter(|label| other.labels.binary_search(label).is_err());
+        let order = |(name, ..): &EncodedProperty<'b>| (name.len(), *name);
+        let is_new = |own: &&EncodedProperty<'b>| {
+            !other
+                .properties
+                .binary_search_by_key(&order(own), order)
+                .is_ok_and(|place| other.properties[place] == **own)
+        };
+        let values = self.properties.iter().filter(is_new).filter_map(|(name, value, kind)| {
+            valued(group, name, &brief(&Reader::new(value).value().ok()?, *kind)?)
+        });
+        labels
+            .map(|label| labelled(group, label))
+            .chain(values)
+            .map(|prefix| [&prefix[..], node.digest()].concat())
+            .collect()
+    }
+}
+
 /// The keys of a node's rows, as one of its blocks has it.
 pub(super) fn keys(group: GroupId, node: Cid, block: &[u8]) -> BTreeSet<Vec<u8>> {
-    let mut keys = BTreeSet::new();
-    if !Marks::may_be_in(block) {
-        return keys;
-    }
-    // Blocks are checked before they get here.
-    let Ok((block, marks)) = Block::decode_with_marks(block) else { return keys };
-    if marks.labels.is_empty() {
-        return keys;
-    }
-    for label in &marks.labels {
-        keys.insert([&labelled(group, label)[..], node.digest()].concat());
-    }
-    for (name, value) in block.into_properties() {
-        let kind = marks.types.get(&name).map(String::as_str);
-        if let Some(prefix) = brief(&value, kind).and_then(|value| valued(group, &name, &value)) {
-            keys.insert([&prefix[..], node.digest()].concat());
-        }
-    }
-    keys
+    IndexedContents::of(block).keys_without(&IndexedContents::default(), group, node)
+}
+
+/// For each of two blocks, the [`keys`] that the other lacks. Only values that differ are hashed.
+pub(super) fn changed_keys(group: GroupId, node: Cid, blocks: [&[u8]; 2]) -> [BTreeSet<Vec<u8>>; 2] {
+    let [old, new] = blocks.map(IndexedContents::of);
+    let (mut removed, mut added) = (old.keys_without(&new, group, node), new.keys_without(&old, group, node));
+    // `1` and `1.0` have one key.
+    removed.retain(|key| !added.remove(key));
+    [removed, added]
 }
 
 /// Where the nodes of a label are.
@@ -112,6 +144,31 @@ fn whole(number: f64) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::NodeBlock;
+
+    #[test]
+    fn the_changed_keys_are_the_difference_of_all_keys() {
+        let (group, node, mut blocks) = (GroupId(1), Cid::of(b""), Vec::new());
+        for labels in [&[][..], &["A"], &["A", "B"]] {
+            for value in [Value::Null, Value::Int(1), Value::Float(1.0), "x".into()] {
+                for (name, kind) in [("z", None), ("z", Some("date")), ("aaa", None)] {
+                    let marks = Marks {
+                        labels: labels.iter().map(ToString::to_string).collect(),
+                        types: kind.map(|kind| (name.to_owned(), kind.to_owned())).into_iter().collect(),
+                        edge_key: None,
+                    };
+                    let properties =
+                        [(name.to_owned(), value.clone()), ("id".to_owned(), Value::Int(7))].into();
+                    blocks.push(NodeBlock { key: None, properties }.encode_with(&marks).unwrap());
+                }
+            }
+        }
+        assert_eq!(keys(group, node, blocks.last().unwrap()).len(), 4);
+        for (old, new) in blocks.iter().flat_map(|old| blocks.iter().map(move |new| (old, new))) {
+            let [before, after] = [old, new].map(|block| keys(group, node, block));
+            assert_eq!(changed_keys(group, node, [old, new]), [&before - &after, &after - &before]);
+        }
+    }
 
     #[test]
     fn equal_values_are_found_under_one_key() {

@@ -82,6 +82,8 @@ pub struct GraphMachine {
     resolved: BTreeMap<Attempt, Vec<u8>>,
     /// A copy of the rows of table `held`, complete if it has `locked` of them.
     held: BTreeMap<Vec<u8>, Bytes>,
+    /// The hashes of the keys of intents, complete if there are `locked` of them. They spare each write a lookup.
+    intents: BTreeSet<u64>,
     /// Users whose rows were written since the machine was opened.
     users: BTreeSet<u64>,
     sessions: Sessions,
@@ -162,6 +164,7 @@ impl GraphMachine {
             locked,
             resolved: BTreeMap::new(),
             held: BTreeMap::new(),
+            intents: BTreeSet::new(),
             users: BTreeSet::new(),
             sessions,
             living,
@@ -284,6 +287,7 @@ impl GraphMachine {
             locked: &mut self.locked,
             resolved: &mut self.resolved,
             held: &mut self.held,
+            intents: &mut self.intents,
             users: &mut self.users,
             author: Author::default(),
             index: position.index,
@@ -355,6 +359,7 @@ pub(super) struct Applying<'s> {
     pub(super) locked: &'s mut u64,
     pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
     pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
+    pub(super) intents: &'s mut BTreeSet<u64>,
     pub(super) users: &'s mut BTreeSet<u64>,
     pub(super) author: Author,
     /// Where the entry stands that is applied now.

@@ -20,6 +20,10 @@ const PREDICATES_MAX: usize = 1 << 23;
 const COARSE_PREDICATES_MAX: usize = 4096;
 /// Predicates that a one-phase commit carries in its log entry, and that validation sends without a probe.
 const SMALL_PREDICATES_MAX: usize = 1024;
+/// Predicates beyond which a part of a larger read set enters the log in its coarse form.
+const ENTRY_PREDICATES_MAX: usize = 256;
+/// Predicates that all partitions get in one question, which a node is sent once.
+const COMMON_PREDICATES_MAX: usize = 32;
 /// Predicates in one validation request.
 const REQUEST_PREDICATES_MAX: usize = 16_384;
 /// Requests in one round of validation. The round has one deadline.
@@ -173,10 +177,31 @@ impl ReadSet {
         (is_within && self.len <= bound!(SMALL_PREDICATES_MAX, 3)).then(|| self.keys(properties))
     }
 
+    /// Adds the keys that cover the reads in one partition, coarsened if they are too many for a log entry.
+    pub fn add_keys_of(&self, partition: GroupId, keys: &mut ReadKeys) {
+        keys.properties = self.with(&keys.properties);
+        for set in
+            self.local.get(&partition).into_iter().chain(self.searched.get(&partition).map(|_| &self.shared))
+        {
+            let coarse = (set.len() > bound!(ENTRY_PREDICATES_MAX, 2)).then(|| set.coarsened());
+            coarse
+                .as_ref()
+                .unwrap_or(set)
+                .iter()
+                .for_each(|predicate| _ = keys.predicates.insert(predicate.to_vec()));
+        }
+    }
+
     /// All predicates, whichever partitions they are for.
     #[must_use]
     pub fn keys(&self, properties: &PropertySet) -> ReadKeys {
         ReadKeys { predicates: self.predicates().collect(), properties: self.with(properties) }
+    }
+
+    /// Whether each partition may as well check all predicates: they are few, and match nothing outside their own partitions.
+    #[must_use]
+    pub fn is_one_question(&self) -> bool {
+        !self.is_coarse && self.len <= bound!(COMMON_PREDICATES_MAX)
     }
 
     /// Begins to validate the reads of a transaction that started at `since`.
@@ -189,6 +214,14 @@ impl ReadSet {
             queue: VecDeque::new(),
             shared: None,
         };
+        if self.is_one_question() {
+            let query = validation.query(self.predicates().collect(), false);
+            let others = self.local.keys().filter(|partition| !self.searched.contains(partition));
+            validation.queue.extend(
+                self.searched.iter().chain(others).map(|partition| query.at(*partition, Scope::Exact)),
+            );
+            return validation;
+        }
         if self.len <= bound!(SMALL_PREDICATES_MAX, 3) {
             self.searched.iter().for_each(|partition| validation.check_shared(*partition));
             self.local.keys().for_each(|partition| validation.check_local(*partition));
@@ -271,6 +304,13 @@ impl Validation<'_> {
     /// Leaves out all other partitions.
     pub fn restrict_to(&mut self, partitions: &[GroupId]) {
         self.queue.retain(|check| partitions.contains(&check.partition));
+    }
+
+    /// Leaves out a partition.
+    #[must_use]
+    pub fn without(mut self, partition: Option<GroupId>) -> Self {
+        self.queue.retain(|check| Some(check.partition) != partition);
+        self
     }
 
     /// Takes a response. Returns false if the transaction has a conflict.

@@ -11,7 +11,7 @@ use kotoba_storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, Store
 
 use crate::{
     Block, Cid, Generation, Kind,
-    block::{EdgeBlock, NodeBlock, VersionBlock},
+    block::{Depth, EdgeBlock, NodeBlock, VersionBlock},
     changes::{Activation, ChangeRow, Getter},
     digest::version_sum,
     history::{Horizon, shared_values},
@@ -198,7 +198,7 @@ impl Stored {
             return Ok(self);
         }
         head.set_when(when);
-        (head.version, head.generation, head.deleted) = match Block::decode(&block) {
+        (head.version, head.generation, head.deleted) = match Block::outline(&block) {
             Ok(Block::Version(version)) => (
                 Some(Cid::of(&block)),
                 version.generation,
@@ -382,14 +382,13 @@ impl Stored {
             self.head.key = key.map(str::to_owned);
         }
         if self.head.kind() == Kind::Node {
-            let (old, new) =
-                (index::keys(group, self.identity, &self.block), index::keys(group, self.identity, &block));
-            for key in new.difference(&old) {
+            let [removed, added] = index::changed_keys(group, self.identity, [&self.block, &block]);
+            for key in &added {
                 // It may be there from a version before the activation.
                 rows.set(key, &[], false);
             }
             if let Some(timestamp) = timestamp {
-                for key in old.difference(&new) {
+                for key in &removed {
                     rows.unset(key);
                     rows.set(&index::retired_key(key, timestamp), &[], false);
                 }
@@ -597,12 +596,12 @@ impl Builder {
     }
 }
 
-/// Decodes a block from a snapshot or a log entry. Its labels become parts of keys, so their length is checked.
+/// Checks a block from a snapshot or a log entry, and leaves its properties out. Its labels become parts of keys, so their length is checked.
 ///
 /// # Errors
 /// If the block does not decode, or a label is too long.
 pub(super) fn decode_storable(block: &[u8]) -> Result<Block, StoreError> {
-    let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
+    let (block, marks) = Block::decode_to(block, Depth::Marks).map_err(|_| StoreError::Damaged("a block"))?;
     let edge_label = if let Block::Edge(edge) = &block { Some(&edge.label) } else { None };
     if marks.labels.iter().chain(edge_label).any(|label| label.len() > LABEL_BYTES_MAX) {
         return Err(StoreError::Damaged("a label that is too long"));

@@ -10,7 +10,7 @@
 //! | `34` held | attempt, the entity's row | from feature level 9, the clock when it was locked |
 //! | `35` record | attempt | the transaction's status |
 
-use std::collections::BTreeSet;
+use std::{cell::LazyCell, collections::BTreeSet};
 
 use bytes::Bytes;
 use kotoba_base::{
@@ -23,6 +23,7 @@ use kotoba_txn::{
     self as txn, Attempt, Decision, Holder, Outcome, ReadKeys, Record, Staging, Timestamp, Validity,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Block, Cid, Generation, Kind, VersionBlock,
@@ -39,7 +40,7 @@ use crate::{
 
 /// The key of an entity's row within its partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct RowKey(Vec<u8>);
+pub struct RowKey(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl RowKey {
     /// The key of a node.
@@ -91,9 +92,11 @@ pub struct Write {
     /// The entity's row.
     pub place: RowKey,
     /// The block.
+    #[serde(with = "serde_bytes")]
     pub block: Vec<u8>,
     /// After a first block: the version that the same transaction has made of it. The first block's CID names the entity from its
     /// creation on, whatever else happens to it until the commit.
+    #[serde(with = "serde_bytes")]
     pub then: Option<Vec<u8>>,
 }
 
@@ -137,7 +140,9 @@ pub(super) struct Intent {
     pub(super) holder: Holder,
     /// The log index of the entry that wrote the intent.
     pub(super) since: u64,
+    #[serde(with = "serde_bytes")]
     pub(super) block: Vec<u8>,
+    #[serde(with = "serde_bytes")]
     pub(super) then: Option<Vec<u8>>,
     /// From feature level 10 it follows the other fields.
     #[serde(skip)]
@@ -151,7 +156,7 @@ impl Intent {
     }
 
     fn may_change_life(&self) -> bool {
-        !matches!(Block::decode(&self.block), Ok(Block::Version(next)) if !next.deleted && next.generation == Generation::FIRST)
+        !matches!(Block::outline(&self.block), Ok(Block::Version(next)) if !next.deleted && next.generation == Generation::FIRST)
     }
 }
 
@@ -230,24 +235,17 @@ pub(super) fn decode(
     if client_id.is_empty() {
         return matches!(entry, Entry::Advance(_)).then_some((None, entry));
     }
-    let (writes, reads): (&[Write], &[Seen]) = match &entry {
-        Entry::Write { write, .. } => (std::slice::from_ref(write), &[]),
-        Entry::Transact { reads, writes, .. } => (writes, reads),
+    let (writes, reads) = match &entry {
         Entry::Stage { .. } | Entry::Renew { .. } if level < FeatureLevel::STAGED_COMMITS => return None,
         Entry::OnePhase { .. } if level < FeatureLevel::CHANGE_ROWS => return None,
-        Entry::Lock { writes, .. } | Entry::Stage { writes, .. } | Entry::OnePhase { writes, .. } => {
-            (writes, &[])
-        }
-        Entry::Advance(_)
-        | Entry::Renew { .. }
-        | Entry::Commit { .. }
-        | Entry::Abort(_)
-        | Entry::Finish { .. }
-        | Entry::Forget(_) => (&[], &[]),
+        Entry::OnePhaseAt { .. } if level < FeatureLevel::COMMIT_IDS => return None,
+        Entry::Transact { reads, .. } => (entry.writes(), &reads[..]),
+        _ => (entry.writes(), &[][..]),
     };
     // All writes are validated against the state before the entry, so a second write of one entity would corrupt its history.
     let mut written = BTreeSet::new();
-    let is_sound = (writes.len() < 2 || writes.iter().all(|write| written.insert(&write.place)))
+    let is_sound = (writes.is_sorted_by(|one, next| one.place < next.place)
+        || writes.iter().all(|write| written.insert(&write.place)))
         && reads.iter().all(|read| read.place.is_sound(group))
         && writes.iter().all(|write| write.place.is_sound(group) && is_of(write));
     is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, fingerprint(body))), entry))
@@ -260,17 +258,17 @@ pub(super) fn fingerprint(body: &[u8]) -> Fingerprint {
 
 /// Whether a write's blocks can belong to the entity of its row.
 fn is_of(Write { place, block, then }: &Write) -> bool {
-    let cid = Cid::of(block);
+    let cid = LazyCell::new(|| Cid::of(block));
     let (decoded, is_first) = match decode_storable(block) {
-        Ok(Block::Node(_)) => (*place == RowKey::node(cid), true),
-        Ok(Block::Edge(edge)) => (*place == RowKey::edge(edge.source, &edge.label, cid), true),
+        Ok(Block::Node(_)) => (*place == RowKey::node(*cid), true),
+        Ok(Block::Edge(edge)) => (*place == RowKey::edge(edge.source, &edge.label, *cid), true),
         Ok(Block::Version(version)) => (is_version_of(place, &version), false),
         Err(_) => (false, false),
     };
     let follows = |then: &Vec<u8>| match decode_storable(then) {
         Ok(Block::Version(version)) => {
             is_first
-                && (version.previous, version.generation, version.deleted) == (cid, Generation::FIRST, false)
+                && (version.previous, version.generation, version.deleted) == (*cid, Generation::FIRST, false)
                 && is_version_of(place, &version)
         }
         _ => false,
@@ -286,7 +284,7 @@ fn is_version_of(place: &RowKey, version: &VersionBlock) -> bool {
 pub(super) fn exactly<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
     let value = postcard::from_bytes(bytes).ok()?;
     // Only the canonical encoding is accepted.
-    (postcard::to_allocvec(&value).ok()? == bytes).then_some(value)
+    (postcard::to_slice(&value, &mut vec![0; bytes.len()]).ok()? == bytes).then_some(value)
 }
 
 /// Encodes an outcome as the session stores it.
@@ -559,8 +557,14 @@ impl Applying<'_> {
             return Ok(None);
         }
         let intent = rows::key(self.group, INTENT, &[&row[KEY_PREFIX - 1..]]);
-        let found = self.overlay.get(&intent)?;
+        let found = self.intent_row(&intent)?;
         found.map(|row| Intent::parse(&row).map(|intent| intent.holder)).transpose()
+    }
+
+    fn intent_row(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let is_absent = (self.intents.len() as u64 == *self.locked || mutant!(M419))
+            && !self.intents.contains(&xxh3_64(key));
+        if is_absent { Ok(None) } else { self.overlay.get(key) }
     }
 
     /// Up to `limit` rows of [`HELD`].
@@ -599,7 +603,7 @@ impl Applying<'_> {
         };
         let (group, block) = (self.group, Bytes::from(write.block));
         let version = Cid::of(&block);
-        match (Block::decode(&block), self.current(&write.place)?) {
+        match (Block::outline(&block), self.current(&write.place)?) {
             (Ok(Block::Version(next)), Some(mut current)) => {
                 if next.deleted {
                     self.living.remove(next.identity);
@@ -684,7 +688,7 @@ impl txn::Rows for Applying<'_> {
 
     fn fits(&mut self, write: &Write) -> Result<bool, StoreError> {
         let current = self.current(&write.place)?;
-        Ok(match (Block::decode(&write.block), current) {
+        Ok(match (Block::outline(&write.block), current) {
             (Ok(Block::Version(next)), Some(current)) => {
                 let head = &current.head;
                 let begins_anew = head.deleted && !next.deleted;
@@ -723,19 +727,22 @@ impl txn::Rows for Applying<'_> {
         }
         let stamp = self.write_stamp(&block, true);
         let intent = Intent { holder, since: self.index.0, block, then, stamp };
-        let mut intent = postcard::to_allocvec(&intent).expect("plain data always encodes");
+        let room = Vec::with_capacity(intent.block.len() + Write::OVERHEAD_BYTES);
+        let mut intent = postcard::to_extend(&intent, room).expect("plain data always encodes");
         stamp.inspect(|stamp| stamp.put(&mut intent));
         let key = rows::key(self.group, INTENT, &[&place.0]);
         if self.held.len() < bound!(COPIED_LOCKS_MAX, 2) || self.held.contains_key(&held) {
             self.held.insert(held.clone(), Bytes::copy_from_slice(clock));
         }
-        if self.overlay.get(&key)?.is_none() {
-            *self.locked += 1;
-            self.overlay.put(&held, &[clock], Before::Absent);
-        } else {
+        if self.intent_row(&key)?.is_some() {
             self.overlay.replace(&held, clock)?;
+            return self.overlay.replace(&key, &intent);
         }
-        self.overlay.replace(&key, &intent)
+        *self.locked += 1;
+        self.intents.insert(xxh3_64(&key));
+        self.overlay.put(&held, &[clock], Before::Absent);
+        self.overlay.put(&key, &[&intent], Before::Absent);
+        Ok(())
     }
 
     fn unlock(&mut self, attempt: Attempt, decision: Decision) -> Result<bool, StoreError> {
@@ -771,6 +778,7 @@ impl txn::Rows for Applying<'_> {
                 self.overlay.remove(key, Before::Value(row.clone()));
                 self.held.remove(key);
                 self.take(&intent_key)?;
+                self.intents.remove(&xxh3_64(&intent_key));
                 *self.locked -= 1;
                 if let Some(at) = decision {
                     self.write_version(write, at, stamp)?;

@@ -259,7 +259,9 @@ impl Transaction {
         self.record_nodes(Vec::from_iter(self.write_set.nodes.keys().copied()));
         let properties = &if mutant!(M335) { self.supervisor.properties().get() } else { PropertySet::All };
         let mut reader = Validator::new(&*self.environment, &*self.supervisor, snapshot.timestamp(), None);
-        if !mutant!(M296) && !self.reads.validate(self.timestamp(), properties, &mut reader, || ()).await? {
+        if !mutant!(M296)
+            && !self.reads.validate(self.timestamp(), properties, None, &mut reader, || ()).await?
+        {
             return Ok(false);
         }
         self.move_to(snapshot);

@@ -52,7 +52,10 @@ impl Step {
         match entry {
             Entry::Lock { .. } | Entry::Stage { .. } | Entry::Renew { .. } => Self::Prewrite,
             Entry::Commit { .. } => Self::Commit,
-            Entry::Transact { .. } | Entry::OnePhase { .. } | Entry::Write { .. } => Self::OnePhaseCommit,
+            Entry::Transact { .. }
+            | Entry::OnePhase { .. }
+            | Entry::OnePhaseAt { .. }
+            | Entry::Write { .. } => Self::OnePhaseCommit,
             Entry::Abort(_) => Self::Abort,
             Entry::Finish { .. } | Entry::Forget(_) | Entry::Advance(_) => Self::Cleanup,
         }

@@ -15,7 +15,7 @@ impl TransactionManager {
     /// All users, with every change that was acknowledged before.
     pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
         Box::pin(async move {
-            self.latest_registers().await?;
+            self.registers.latest_registers().await?;
             self.users.authorize(login, Some(Role::Admin), "listing users")?;
             let accounts = self.users.accounts()?;
             Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
@@ -88,10 +88,10 @@ impl TransactionManager {
             let needs_level =
                 |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
             // A new cluster is on its way to the level.
-            self.latest_registers().await?;
+            self.registers.latest_registers().await?;
             let known = self.users.accounts()?;
             if needs_level(&known, &known.with(&change)?) {
-                self.await_level(FeatureLevel::ROLES, self.deadline()).await?;
+                self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
             }
             let mut outcome = None;
             let changed = |stored: &[u8]| {
@@ -106,7 +106,7 @@ impl TransactionManager {
                 outcome = Some((before, after));
                 Ok(value)
             };
-            self.change_register(Register::Users, changed).await?;
+            self.registers.change_register(Register::Users, changed).await?;
             if let Some((before, after)) = outcome {
                 log_changes(&before, &after, &by);
             }

@@ -50,7 +50,7 @@ impl TransactionManager {
                 });
             }
             // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
-            self.allocate_timestamp(self.deadline()).await?;
+            self.timestamps.allocate_timestamp(self.router.deadline()).await?;
             let registers = registers();
             let mut reader = self.begin().await?;
             reader.core.only_reads();
@@ -58,7 +58,7 @@ impl TransactionManager {
             for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
                 let ask =
                     |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
-                reader.core.ask(self.partitions().map(ask).collect()).await?;
+                reader.core.ask(self.router.partitions().map(ask).collect()).await?;
             }
             Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
         })
@@ -66,7 +66,7 @@ impl TransactionManager {
 
     /// Whether this node knows all that the meta group has decided. A node that may have missed transactions waits until it does.
     async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
-        let until = self.deadline();
+        let until = self.router.deadline();
         loop {
             let latest = self.router.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
             let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));

@@ -51,15 +51,15 @@ impl Transaction {
     pub(crate) async fn defer(&mut self, change: DeferredChange) -> Result<(), ClusterError> {
         // An inline attempt could not take the change back.
         self.activity.checkpoint(Step::Irreversible).map_err(cluster_error)?;
-        self.manager.latest_registers().await?;
-        self.manager.apply(&change, &mut self.retention()?, self.manager.known())?;
+        self.manager.registers.latest_registers().await?;
+        self.manager.apply(&change, &mut self.retention()?, self.manager.router.known())?;
         self.effects().deferred.push(change);
         Ok(())
     }
 
     /// The retention policy with the transaction's own changes.
     pub(crate) fn retention(&self) -> Result<Retention, ClusterError> {
-        let (mut retention, now) = (self.manager.retention()?, self.manager.known());
+        let (mut retention, now) = (self.manager.retention()?, self.manager.router.known());
         self.deferred().iter().try_for_each(|change| self.manager.apply(change, &mut retention, now))?;
         Ok(retention)
     }

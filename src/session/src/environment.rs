@@ -29,7 +29,7 @@ impl Environment for TransactionManager {
     }
 
     fn partition_of(&self, node: &Identity) -> PartitionId {
-        self.partition_of_node(&Cid::from_digest(*node))
+        self.router.partition_of_node(&Cid::from_digest(*node))
     }
 
     fn read<'a>(
@@ -63,7 +63,10 @@ impl Environment for TransactionManager {
     fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>> {
         Box::pin(async move {
             if has_numeric_id {
-                return Ok(numeric_id::generated_key(self.allocate_numeric_id().await?, random_bytes()?));
+                return Ok(numeric_id::generated_key(
+                    self.id_allocator.allocate_numeric_id().await?,
+                    random_bytes()?,
+                ));
             }
             Ok(data_encoding::BASE32_NOPAD.encode(&random_bytes::<15>()?).to_ascii_lowercase())
         })

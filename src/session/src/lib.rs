@@ -24,11 +24,13 @@ mod environment;
 pub mod fuzzing;
 pub mod history;
 mod locks;
+mod peer_requests;
 mod projection;
 mod read;
 mod schema;
 mod search;
 mod settings;
+mod single_flight;
 pub mod statement;
 pub mod supervision;
 mod timestamp;
@@ -51,23 +53,25 @@ use kotoba_node::{
     probe::{self, Event},
     routing::Router,
     users::{Login, Users},
-    writes::OwnSession,
 };
 use kotoba_query::{CsvFiles, Map, Pool, TemporaryFiles};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{random, scheduler::Scheduler};
 use kotoba_search::IndexDirectory;
 use kotoba_txn::{Attempt, Timestamp};
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 
 use self::{
     closed::ClosingService,
+    commit::{
+        cleanup_schedule::CleanupSchedule, id_allocator::IdAllocator, one_phase_backoff::OnePhaseBackoff,
+        proposal::Proposer,
+    },
     contention::LockService,
+    locks::resolver::IntentResolver,
     projection::ProjectionService,
-    read::{batch_gate::BatchGate, shared_snapshot::SharedSnapshot},
+    read::{shared_snapshot::SharedSnapshot, transport::ReadService},
+    schema::registers::RegisterClient,
     search::SearchService,
     statement::{embedded::LongStatements, planning::Planning},
     supervision::{
@@ -75,13 +79,9 @@ use self::{
         budget::Budget,
         registry::Registry,
     },
-    timestamp::oracle::Waiter,
+    timestamp::client::TimestampClient,
 };
 
-/// The lock timeout: others abort a transaction whose row locks were not renewed for this long.
-const LOCK_TIMEOUT_MS: u64 = 3000;
-/// Concurrent proposals that resolve a page of another transaction's intents. Other requests wait behind them in the applier.
-const PAGES_IN_FLIGHT: usize = 4;
 /// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -95,26 +95,26 @@ pub struct StatementFiles {
 /// Begins, supervises and commits the transactions that a node coordinates.
 #[derive(Debug)]
 pub struct TransactionManager {
-    router: Arc<Router>,
-    /// The session for the entries of all transactions that this node coordinates.
-    session: OwnSession,
-    /// Requests a timestamp from the local oracle, which issues them while this node leads the meta group.
-    oracle: mpsc::UnboundedSender<Waiter>,
+    pub router: Arc<Router>,
+    timestamps: Arc<TimestampClient>,
+    registers: Arc<RegisterClient>,
+    proposer: Arc<Proposer>,
+    reads: Arc<ReadService>,
+    intents: Arc<IntentResolver>,
     /// The coordinator id: tells this node's attempts from those of other nodes, and from its own before a restart.
     own: u64,
     next: AtomicU64,
-    page_permits: Semaphore,
-    cleanup_schedule: commit::cleanup_schedule::CleanupSchedule,
-    window: timestamp::leader_window::Latest,
-    id_allocator: commit::id_allocator::IdAllocator,
-    locks: LockService,
+    one_phase_backoff: OnePhaseBackoff,
+    cleanup_schedule: Arc<CleanupSchedule>,
+    window: Arc<timestamp::leader_window::Latest>,
+    id_allocator: IdAllocator,
+    locks: Arc<LockService>,
     planning: Planning,
     known_labels: read::names::KnownLabels,
     projection: ProjectionService,
     search: SearchService,
     files: StatementFiles,
     shared_snapshot: SharedSnapshot,
-    batch_gate: BatchGate,
     closing: ClosingService,
     /// The memory of all statements and transactions.
     pool: Pool,
@@ -143,31 +143,50 @@ impl TransactionManager {
         files: StatementFiles,
         index_directory: Option<IndexDirectory>,
     ) -> Result<Arc<Self>, ClusterError> {
-        let (oracle, asked) = mpsc::unbounded_channel();
-        kotoba_runtime::spawn(timestamp::oracle::serve(router.handle.clone(), asked));
         let own =
             locks::resolver::coordinator_id(router.handle.shared.peer, u64::from_le_bytes(random_bytes()?));
         let pool = Pool::new(budget.query_bytes);
+        let (window, locks, cleanup_schedule) = (Arc::default(), Arc::default(), Arc::default());
+        let timestamps =
+            Arc::new(TimestampClient::new(Arc::clone(&router), Arc::clone(&window), Arc::clone(&locks)));
+        let registers = Arc::new(RegisterClient::new(Arc::clone(&router), Arc::clone(&timestamps)));
+        let proposer = Arc::new(Proposer::new(Arc::clone(&router)));
+        let reads = Arc::new(ReadService::new(
+            Arc::clone(&router),
+            Arc::clone(&scheduler),
+            pool.clone(),
+            budget,
+            Arc::clone(&window),
+        ));
+        let intents = Arc::new(IntentResolver::new(
+            Arc::clone(&router),
+            Arc::clone(&proposer),
+            Arc::clone(&reads),
+            Arc::clone(&cleanup_schedule),
+        ));
+        let id_allocator = IdAllocator::new(Arc::clone(&router), Arc::clone(&registers), Arc::clone(&reads));
         let transactions = Arc::new(Self {
             registry: Registry::new(router.handle.shared.peer, own),
             users: Arc::new(Users::new(Arc::clone(&router.handle.shared))),
             router,
-            session: OwnSession::default(),
-            oracle,
+            timestamps,
+            registers,
+            proposer,
+            reads,
+            intents,
             own,
             next: AtomicU64::new(0),
-            cleanup_schedule: commit::cleanup_schedule::CleanupSchedule::default(),
-            page_permits: Semaphore::new(PAGES_IN_FLIGHT),
-            window: timestamp::leader_window::Latest::default(),
-            id_allocator: commit::id_allocator::IdAllocator::default(),
-            locks: LockService::default(),
+            cleanup_schedule,
+            one_phase_backoff: OnePhaseBackoff::default(),
+            window,
+            id_allocator,
+            locks,
             planning: Planning::default(),
             known_labels: read::names::KnownLabels::default(),
             projection: ProjectionService::default(),
             search: SearchService::new(&pool),
             files,
             shared_snapshot: SharedSnapshot::default(),
-            batch_gate: BatchGate::default(),
             closing: ClosingService::default(),
             feed_pool: pool.child(),
             pool,
@@ -177,14 +196,20 @@ impl TransactionManager {
             application: Arc::new(Client::new(Protocol::Embedded, Login::trusted(), None)),
             long_statements: LongStatements::default(),
         });
-        kotoba_runtime::spawn(timestamp::oracle::provide(Arc::downgrade(&transactions), timestamps_wanted));
-        transactions.router.peers.set_call_handler(Arc::new(calls::Server(Arc::downgrade(&transactions))));
+        kotoba_runtime::spawn(timestamp::client::provide(
+            Arc::downgrade(&transactions.timestamps),
+            timestamps_wanted,
+        ));
+        transactions
+            .router
+            .peers
+            .set_call_handler(Arc::new(peer_requests::Server(Arc::downgrade(&transactions))));
         let (hooks, asked) = mpsc::unbounded_channel();
         transactions.router.hooks.get_or_init(|| hooks);
         kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
         kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
         kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&transactions)));
+        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&transactions.intents)));
         kotoba_runtime::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
         ProjectionService::start(&transactions);
         kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
@@ -226,13 +251,13 @@ impl TransactionManager {
             activity.conflicts.store(0, Ordering::Relaxed);
         }
         let until = Instant::now() + self.router.deadline;
-        self.await_level(FeatureLevel::TRANSACTIONS, until).await?;
+        self.router.await_level(FeatureLevel::TRANSACTIONS, until).await?;
         Ok(self.at(activity, self.fresh_snapshot(until).await?, age))
     }
 
     async fn fresh_snapshot(&self, until: Instant) -> Result<ReadSnapshot, ClusterError> {
         let append_counts = *self.router.handle.shared.append_counts();
-        ReadSnapshot::fresh(self, append_counts, self.allocate_timestamp(until)).await
+        ReadSnapshot::fresh(self, append_counts, self.timestamps.allocate_timestamp(until)).await
     }
 
     fn at(
@@ -279,47 +304,18 @@ impl TransactionManager {
         Reservation::new(&self.internal_activity(), Purpose::Request)
     }
 
+    /// Learns of every change of the registers that was acknowledged before the call.
+    pub async fn refresh_registers(&self) -> Result<(), ClusterError> {
+        self.registers.latest_registers().await.map(drop)
+    }
+
     /// Runs a bounded step that has no checkpoints: on another thread if it is large, else inline.
     pub async fn step<T: Send + 'static>(
         &self,
         is_large: bool,
-        step: impl FnOnce() -> T + Send + 'static,
+        work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ClusterError> {
-        if !is_large {
-            return Ok(step());
-        }
-        Box::pin(self.scheduler.blocking(step))
-            .await
-            .map_err(|why| ClusterError::new(ErrorCode::Internal, why))
-    }
-
-    /// Whether the cluster has no other node.
-    pub fn is_alone(&self) -> bool {
-        self.router.handle.meta().active().count() == 1
-    }
-
-    fn can_stage(&self) -> bool {
-        self.router.handle.shared.level() >= FeatureLevel::STAGED_COMMITS
-    }
-
-    fn has_commit_ids(&self) -> bool {
-        self.router.handle.shared.level() >= FeatureLevel::COMMIT_IDS
-    }
-
-    /// Waits for a feature level, which a new or upgraded cluster reaches by itself.
-    async fn await_level(&self, needed: FeatureLevel, until: Instant) -> Result<(), ClusterError> {
-        while self.router.handle.shared.level() < needed {
-            if Instant::now() >= until {
-                let level = self.router.handle.shared.level();
-                let what = format!(
-                    "the cluster has feature level {level}, and this needs {needed}: a member runs an earlier version, is \
-                     away, or holds the level down"
-                );
-                return Err(ClusterError::new(ErrorCode::Unavailable, what));
-            }
-            tokio::time::sleep(PAUSE * 4).await;
-        }
-        Ok(())
+        step(&self.scheduler, is_large, work).await
     }
 }
 
@@ -368,4 +364,15 @@ fn random_bytes<const N: usize>() -> Result<[u8; N], ClusterError> {
         ClusterError::new(ErrorCode::Internal, format!("the system gives no random bytes: {error}"))
     })?;
     Ok(bytes)
+}
+
+async fn step<T: Send + 'static>(
+    scheduler: &Arc<Scheduler>,
+    is_large: bool,
+    step: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ClusterError> {
+    if !is_large {
+        return Ok(step());
+    }
+    Box::pin(scheduler.blocking(step)).await.map_err(|why| ClusterError::new(ErrorCode::Internal, why))
 }

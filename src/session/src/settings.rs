@@ -18,7 +18,7 @@ impl TransactionManager {
     }
 
     pub(crate) async fn change_setting(&self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
-        let changing = self.change_register(Register::Settings, |bytes| {
+        let changing = self.registers.change_register(Register::Settings, |bytes| {
             let mut settings = ClusterSettings::decode(bytes);
             settings.set(name, value)?;
             Ok(Some(settings.encode()).filter(|changed| changed != bytes))
@@ -30,7 +30,7 @@ impl TransactionManager {
 impl Transaction {
     /// The rows of `db.settings`, with the transaction's own changes.
     pub(crate) async fn settings_rows(&self) -> Result<Vec<Vec<Value>>, ClusterError> {
-        self.manager.latest_registers().await?;
+        self.manager.registers.latest_registers().await?;
         let mut settings = self.manager.settings();
         for change in self.deferred() {
             if let DeferredChange::Setting(name, value) = change {
@@ -44,7 +44,7 @@ impl Transaction {
     }
 
     pub(crate) async fn set_setting(&mut self, name: &Value, value: &Value) -> Result<(), ClusterError> {
-        self.manager.await_level(FeatureLevel::COMMIT_IDS, self.manager.deadline()).await?;
+        self.manager.router.await_level(FeatureLevel::COMMIT_IDS, self.manager.router.deadline()).await?;
         let text =
             |value: &Value| if let Value::String(text) = value { text.to_string() } else { show(value) };
         let (name, value) = (text(name), (*value != Value::Null).then(|| text(value)));

@@ -13,7 +13,7 @@ const ROUNDS_MAX: usize = 32;
 /// A replica's closed timestamp. `locks` has, for each transaction with intents, a timestamp that was issued before it wrote one.
 ///
 /// A transaction gets its commit timestamp after writing its intents, so it commits above that, or above the clock if it has none
-/// here yet. Single writes and one-phase commits land at the clock.
+/// here yet. Single writes and one-phase commits land at the clock or above.
 #[must_use]
 pub fn closed_timestamp(clock: Timestamp, locks: impl IntoIterator<Item = Timestamp>) -> Timestamp {
     let clock = Timestamp(clock.0 + u64::from(mutant!(M362)));

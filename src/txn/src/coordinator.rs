@@ -4,6 +4,8 @@
 //! Locking ──(staged: EndingStaging)──> Allocating ──> Validating ──> Committing ──> Ending ──> Ended
 //! ```
 //!
+//! A commit that writes one partition may skip `Locking`, and return to it if its one entry is inconclusive.
+//!
 //! A large write set is *staged*: it is locked in chunks and resolved in pages, a window of them at a time, so that no log entry
 //! is long and other transactions get their turn in between.
 
@@ -28,7 +30,7 @@ pub struct Plan<W, R> {
     pub primary: GroupId,
     /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
-    /// The read set, if it lies in the primary partition. With all writes there, one entry is enough.
+    /// The read set in the primary partition, if the commit may try one entry.
     pub reads: Option<LocalReads<R>>,
 }
 
@@ -41,6 +43,8 @@ pub enum LocalReads<R> {
     Keys(ReadKeys),
     /// Conflict keys that stand for narrower predicates. After a match, the validation of a two-phase commit decides.
     CoarseKeys(ReadKeys),
+    /// Conflict keys that cover the reads in this partition. The other partitions validate theirs first, at a commit timestamp.
+    PartialKeys(ReadKeys),
 }
 
 /// How a write set is split into log entries.
@@ -88,6 +92,8 @@ pub struct Coordinator<W, R> {
     parts: BTreeMap<GroupId, Part<W>>,
     phase: Phase,
     is_staged: bool,
+    /// The start timestamp and the keys of a one-phase commit that waits for the validation in other partitions.
+    one_phase: Option<(Timestamp, ReadKeys)>,
     is_preempted: bool,
     window_bytes: usize,
     /// The bytes of the chunks and pages that are proposed and have no outcome yet.
@@ -207,6 +213,7 @@ impl<W: Clone, R> Coordinator<W, R> {
             parts,
             phase: Phase::Locking,
             is_staged: is_split || bytes > staging.window_bytes,
+            one_phase: None,
             is_preempted: false,
             window_bytes: staging.window_bytes,
             bytes_in_flight: 0,
@@ -215,17 +222,18 @@ impl<W: Clone, R> Coordinator<W, R> {
             outputs: VecDeque::new(),
         };
         match reads.filter(|_| coordinator.parts.len() == 1 && !is_split) {
-            Some(reads) => {
-                let writes = coordinator.part(primary).chunks[0].writes.clone();
-                let is_coarse = matches!(reads, LocalReads::CoarseKeys(_));
-                let entry = match reads {
-                    LocalReads::Versions(reads) => Entry::Transact { from, reads, writes },
-                    LocalReads::Keys(reads) | LocalReads::CoarseKeys(reads) => {
-                        Entry::OnePhase { from, reads, writes }
-                    }
-                };
-                coordinator.phase = Phase::Committing;
-                coordinator.propose(primary, entry, Purpose::OnePhase { is_coarse });
+            Some(LocalReads::Versions(reads)) => {
+                coordinator.commit_one_phase(false, |writes| Entry::Transact { from, reads, writes });
+            }
+            Some(LocalReads::Keys(reads)) => {
+                coordinator.commit_one_phase(false, |writes| Entry::OnePhase { from, reads, writes });
+            }
+            Some(LocalReads::CoarseKeys(reads)) => {
+                coordinator.commit_one_phase(true, |writes| Entry::OnePhase { from, reads, writes });
+            }
+            Some(LocalReads::PartialKeys(reads)) => {
+                coordinator.one_phase = Some((from, reads));
+                coordinator.allocate_timestamp();
             }
             None if mutant!(M183) => coordinator.allocate_timestamp(),
             None => coordinator.lock_next(),
@@ -269,6 +277,12 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.is_preempted
     }
 
+    /// The partition that [`Output::Validate`] leaves out, because the commit's entry validates it.
+    #[must_use]
+    pub fn validated_by_entry(&self) -> Option<GroupId> {
+        self.one_phase.as_ref().map(|_| self.primary)
+    }
+
     /// Renews the transaction's locks, unless it is decided or a renewal is in flight. Only for partitions that can stage.
     pub fn renew(&mut self) {
         let is_undecided = matches!(self.phase, Phase::Locking | Phase::Allocating | Phase::Validating(_));
@@ -284,7 +298,7 @@ impl<W: Clone, R> Coordinator<W, R> {
             return;
         }
         self.phase = Phase::Validating(at);
-        if mutant!(M183) && !self.parts.values().all(Part::is_locked) {
+        if mutant!(M183) && self.one_phase.is_none() && !self.parts.values().all(Part::is_locked) {
             return self.lock_next();
         }
         self.validate_reads(at);
@@ -293,11 +307,15 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// The read set was validated. `is_same`: nothing in it has changed, and no older transaction is changing it.
     pub fn on_validated(&mut self, is_same: bool) {
         let Phase::Validating(at) = self.phase else { return };
-        if is_same {
-            self.phase = Phase::Validated(at);
-            self.commit();
-        } else {
-            self.abort();
+        match self.one_phase.take() {
+            _ if !is_same => self.abort(),
+            Some((from, reads)) => {
+                self.commit_one_phase(false, |writes| Entry::OnePhaseAt { from, at, reads, writes });
+            }
+            None => {
+                self.phase = Phase::Validated(at);
+                self.commit();
+            }
         }
     }
 
@@ -462,10 +480,17 @@ impl<W: Clone, R> Coordinator<W, R> {
     }
 
     fn validate_reads(&mut self, at: Timestamp) {
-        if mutant!(M182) {
+        let skips_other_partitions = mutant!(M414) && self.one_phase.is_some();
+        if mutant!(M182) || skips_other_partitions {
             return self.on_validated(true);
         }
         self.outputs.push_back(Output::Validate(at));
+    }
+
+    fn commit_one_phase(&mut self, is_coarse: bool, entry: impl FnOnce(Vec<W>) -> Entry<W, R>) {
+        let entry = entry(self.parts[&self.primary].chunks[0].writes.clone());
+        self.phase = Phase::Committing;
+        self.propose(self.primary, entry, Purpose::OnePhase { is_coarse });
     }
 
     fn commit(&mut self) {

@@ -34,6 +34,7 @@ mod conflict;
 mod coordinator;
 mod fence;
 mod footprint;
+mod leadership;
 mod lock_resolver;
 mod lock_table;
 mod oracle;
@@ -54,6 +55,7 @@ pub use self::{
     coordinator::{Coordinator, LocalReads, Output, Plan, Request, Staging},
     fence::{Fence, LogEnd},
     footprint::Footprint,
+    leadership::{Leadership, TermReport},
     lock_resolver::{LockAction, LockResolver, Reader},
     lock_table::{HotKeys, LockStatus, LockTable},
     oracle::{ClockReading, LeaderWindow, Oracle, Requester},

@@ -19,11 +19,11 @@ pub struct LeaderWindow {
 }
 
 /// What a timestamp is requested for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requester {
     /// A new partition leader, or a caller that does not say.
     Leader,
-    /// A two-phase commit, which shares its timestamp with no other.
+    /// A commit, which shares its timestamp with no other.
     Committer,
     /// Any other caller.
     Reader,
@@ -155,6 +155,12 @@ impl<T> Oracle<T> {
         }
         self.in_round = take(&mut self.waiting);
         true
+    }
+
+    /// The requesters of the round in progress.
+    #[must_use]
+    pub fn round(&self) -> &[T] {
+        &self.in_round
     }
 
     /// A majority has acknowledged the round.

@@ -137,9 +137,51 @@ pub enum Entry<W, R> {
         /// The write set.
         writes: Vec<W>,
     },
+    /// Like `OnePhase`, for a transaction whose reads in other partitions were validated at its commit timestamp. From feature level 10.
+    OnePhaseAt {
+        /// The start timestamp.
+        from: Timestamp,
+        /// The commit timestamp.
+        at: Timestamp,
+        /// The read set in this partition.
+        reads: ReadKeys,
+        /// The write set.
+        writes: Vec<W>,
+    },
 }
 
 impl<W, R> Entry<W, R> {
+    /// The writes that it locks or commits.
+    #[must_use]
+    pub fn writes(&self) -> &[W] {
+        match self {
+            Self::Write { write, .. } => core::slice::from_ref(write),
+            Self::Transact { writes, .. }
+            | Self::Lock { writes, .. }
+            | Self::Stage { writes, .. }
+            | Self::OnePhase { writes, .. }
+            | Self::OnePhaseAt { writes, .. } => writes,
+            Self::Advance(_)
+            | Self::Commit { .. }
+            | Self::Abort(_)
+            | Self::Finish { .. }
+            | Self::Forget(_)
+            | Self::Renew { .. } => &[],
+        }
+    }
+
+    /// Whether it commits a transaction that has no intents.
+    #[must_use]
+    pub const fn is_one_phase(&self) -> bool {
+        matches!(self, Self::Transact { .. } | Self::OnePhase { .. } | Self::OnePhaseAt { .. })
+    }
+
+    /// Whether it is a transaction's commit point.
+    #[must_use]
+    pub const fn is_commit(&self) -> bool {
+        self.is_one_phase() || matches!(self, Self::Commit { .. })
+    }
+
     /// Whether the entry aborts or resolves a transaction other than `own`.
     #[must_use]
     pub fn ends_another(&self, own: Attempt) -> bool {
@@ -224,6 +266,7 @@ pub fn apply<R: Rows>(
             Validity::Conflict => Outcome::Refused,
             Validity::Unknown => Outcome::Inconclusive,
         },
+        Entry::OnePhaseAt { from, at, reads, writes } => commit_at(rows, [from, at], &reads, writes)?,
         Entry::Lock { holder, writes } => {
             let outcome = lock(rows, holder, writes)?;
             if outcome == Outcome::Locked && holder.primary == here {
@@ -301,19 +344,49 @@ fn commit_one_phase<R: Rows>(
     writes: Vec<R::Write>,
     if_locked: Outcome,
 ) -> Result<Outcome, R::Error> {
-    for write in &writes {
+    if let Some(refusal) = refusal(rows, &writes, if_locked)? {
+        return Ok(refusal);
+    }
+    let clock = raise(rows, from)?;
+    match if rows.has_strides() { clock.for_one_phase() } else { Some(clock) } {
+        Some(at) => write_all(rows, at, writes),
+        None => Ok(if_locked),
+    }
+}
+
+/// Writes all versions at a commit timestamp, or none. While the clock is below that, no reader has missed them.
+fn commit_at<R: Rows>(
+    rows: &mut R,
+    [from, at]: [Timestamp; 2],
+    reads: &ReadKeys,
+    writes: Vec<R::Write>,
+) -> Result<Outcome, R::Error> {
+    let is_late = rows.clock()? >= at && !mutant!(M412);
+    if is_late || rows.validate(from, reads)? != Validity::Valid && !mutant!(M413) {
+        return Ok(Outcome::Inconclusive);
+    }
+    refusal(rows, &writes, Outcome::Inconclusive)?.map_or_else(|| write_all(rows, at, writes), Ok)
+}
+
+/// The outcome of a one-phase commit whose rows cannot be written.
+fn refusal<R: Rows>(
+    rows: &mut R,
+    writes: &[R::Write],
+    if_locked: Outcome,
+) -> Result<Option<Outcome>, R::Error> {
+    for write in writes {
         if rows.holder(write)?.is_some() {
-            return Ok(if_locked);
+            return Ok(Some(if_locked));
         }
         // No lost update: a version replaces all properties, also those that the transaction has not read.
         if !rows.fits(write)? && !mutant!(M323) {
-            return Ok(Outcome::Refused);
+            return Ok(Some(Outcome::Refused));
         }
     }
-    let clock = raise(rows, from)?;
-    let Some(at) = (if rows.has_strides() { clock.for_one_phase() } else { Some(clock) }) else {
-        return Ok(if_locked);
-    };
+    Ok(None)
+}
+
+fn write_all<R: Rows>(rows: &mut R, at: Timestamp, writes: Vec<R::Write>) -> Result<Outcome, R::Error> {
     raise(rows, at)?;
     for write in writes {
         rows.write(write, at)?;

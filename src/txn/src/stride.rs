@@ -4,7 +4,7 @@
 //!
 //! | offset | is for |
 //! |--:|---|
-//! | 0 | readers, and at most one two-phase commit |
+//! | 0 | readers, and at most one commit that has requested it |
 //! | 1 | one-phase commits and single writes |
 //! | 2 | single writes from the first one on that could hide a version of offset 1 |
 //!

@@ -247,3 +247,26 @@ fn timestamps_follow_the_monotonic_clock_and_anchors_the_wall_clock() {
     assert_eq!(issue(60_000_017, 5), (60_000_111, Some(60_000_111)), "the wall clock was set back");
     assert_eq!(issue(60_000_027, 15), (60_000_121, None));
 }
+
+#[test]
+fn other_partitions_validate_before_a_one_phase_commit_and_all_after_its_fallback() {
+    let keys = ReadKeys { predicates: Predicates::default(), properties: PropertySet::All };
+    let (from, writes, reads) =
+        (Timestamp(5), [(HOME, vec![1])].into(), Some(LocalReads::PartialKeys(keys.clone())));
+    let mut commit = Commit::new(Plan { attempt: attempt(5), from, primary: HOME, writes, reads });
+    let validate = |commit: &mut Commit, at, skipped| {
+        assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
+        commit.on_timestamp(at);
+        assert!(matches!(commit.poll_output(), Some(Output::Validate(own)) if own == at));
+        assert_eq!((commit.validated_by_entry(), commit.may_be_committed()), (skipped, false));
+        commit.on_validated(true);
+        only(commit)
+    };
+    let (number, _, entry) = validate(&mut commit, Timestamp(8), Some(HOME));
+    assert_eq!(entry, Entry::OnePhaseAt { from, at: Timestamp(8), reads: keys, writes: vec![1] });
+    assert!(commit.may_be_committed());
+    commit.on_outcome(number, Outcome::Inconclusive);
+    let (number, ..) = only(&mut commit);
+    commit.on_outcome(number, Outcome::Locked);
+    assert!(matches!(validate(&mut commit, Timestamp(12), None).2, Entry::Commit { at: Timestamp(12), .. }));
+}

@@ -22,6 +22,7 @@ use crate::{
 };
 
 const CREATE: &str = "UNWIND range(0, 999) AS i CREATE (:Item {i: i})";
+const UNIQUE: &str = "CREATE CONSTRAINT FOR (n:Item) REQUIRE n.i IS UNIQUE";
 const READ: &str = "MATCH (n:Item {i: $i}) RETURN n.seen";
 const UPDATE: &str = "MATCH (n:Item {i: $i}) SET n.seen = coalesce(n.seen, 0) + 1";
 /// Until replicas and leaders are balanced, and groups hibernate.
@@ -82,7 +83,18 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
         return Err(broken(format!("a read of a quiet graph takes {fenced:.1} messages")));
     }
     stage.measure("update, one client a node", UPDATE, 1).await?;
-    stage.measure("update, 16 clients a node", UPDATE, 16).await.map(drop)
+    stage.measure("update, 16 clients a node", UPDATE, 16).await?;
+
+    let (machine, client) = stage.clients[0].clone();
+    machine
+        .spawn(async move { run(&client, UNIQUE, 0..1).await })
+        .await
+        .expect("nobody kills clients")
+        .map_err(broken)?;
+    // Each node indexes the key.
+    stage.run_all(READ, 1).await?;
+    stage.measure("update by unique key, one client a node", UPDATE, 1).await?;
+    stage.measure("update by unique key, 16 clients a node", UPDATE, 16).await.map(drop)
 }
 
 impl Stage<'_> {

@@ -3,17 +3,19 @@
 use std::{cell::Cell, rc::Rc};
 
 use kotoba_db_cluster::{
-    raft::Index,
-    txn::{LeaderWindow, Oracle, Requester, Timestamp},
+    raft::{Index, ReplicaId, Term},
+    txn::{LeaderWindow, Leadership, Oracle, Requester, TermReport, Timestamp},
 };
 
 /// A request for a timestamp.
 pub(crate) struct Waiter {
     pub(crate) answer: Rc<Cell<Option<LeaderWindow>>>,
     pub(crate) requester: Requester,
+    pub(crate) report: Option<TermReport>,
 }
 
 struct Deposed {
+    leadership: Leadership,
     oracle: Oracle<Waiter>,
     steps_down_at: u64,
     /// A quorum answered its last heartbeat round before the election, and the replies are still under way.
@@ -26,6 +28,7 @@ pub(crate) struct OracleGroup {
     committed: usize,
     applied: usize,
     leader: Oracle<Waiter>,
+    term: u64,
     is_in_round: bool,
     deposed: Vec<Deposed>,
     /// The highest timestamp issued.
@@ -33,6 +36,8 @@ pub(crate) struct OracleGroup {
     pub(crate) unavailable_until: u64,
     /// Whether readers may fence partitions, so that a new partition leader needs a barrier.
     pub(crate) has_fences: bool,
+    /// Whether requesters may send their terms along.
+    pub(crate) has_term_reports: bool,
     /// The barrier that the confirmed requesters wait for.
     barrier: Option<usize>,
 }
@@ -45,11 +50,13 @@ impl OracleGroup {
             committed: 0,
             applied: 0,
             leader: oracle(Index::ZERO, reservation),
+            term: 1,
             is_in_round: false,
             deposed: Vec::new(),
             highest: Timestamp::ZERO,
             unavailable_until: 0,
             has_fences: false,
+            has_term_reports: false,
             barrier: None,
         }
     }
@@ -92,8 +99,15 @@ impl OracleGroup {
             if !(self.has_fences && deposed.oracle.needs_barrier(is_leader)) {
                 issue(&mut deposed.oracle, &mut self.highest);
             }
-            // No quorum answers a new round.
-            _ = deposed.oracle.begin_round();
+            // No quorum answers a new round, but reports from before the election may confirm it. A stalled leader gathers some.
+            let is_stalled = self.has_term_reports && now % 512 >= 128;
+            if !is_stalled && deposed.oracle.begin_round() {
+                let reports = Vec::from_iter(deposed.oracle.round().iter().map(|waiter| waiter.report));
+                deposed.is_confirmed_late = false;
+                if deposed.leadership.is_confirmed(&reports, &[]) {
+                    deposed.oracle.on_confirmed();
+                }
+            }
         }
         for deposed in self.deposed.extract_if(.., |deposed| now >= deposed.steps_down_at) {
             deposed.oracle.into_waiting().for_each(|waiter| self.leader.ask(waiter));
@@ -116,6 +130,11 @@ impl OracleGroup {
         self.applied < self.log.len()
     }
 
+    /// The term of one of three voters. The first stands for each leader.
+    pub(crate) fn report(&self, voter: u64) -> TermReport {
+        TermReport { replica: ReplicaId(voter), term: Term(self.term) }
+    }
+
     /// Elects a leader whose log lacks up to `lost` uncommitted entries.
     pub(crate) fn elect(&mut self, lost: usize, steps_down_at: u64, is_confirmed_late: bool) {
         self.committed = self.committed.max(self.applied);
@@ -126,7 +145,13 @@ impl OracleGroup {
         let successor = oracle(Index(self.log.len() as u64), self.reservation);
         let oracle = std::mem::replace(&mut self.leader, successor);
         let is_confirmed_late = std::mem::take(&mut self.is_in_round) && is_confirmed_late;
-        self.deposed.push(Deposed { oracle, steps_down_at, is_confirmed_late });
+        let leadership = Leadership {
+            leader: self.report(0),
+            voters: [0, 1, 2].map(ReplicaId).into(),
+            commit: Index::ZERO,
+        };
+        self.term += 1;
+        self.deposed.push(Deposed { oracle, leadership, steps_down_at, is_confirmed_late });
     }
 }
 

@@ -71,6 +71,9 @@ impl Commit {
                 Some(Fate::Applied(_)) | None => {}
             }
         }
+        let is_optimistic = || sim.with(|world| world.profile.tries_one_phase);
+        let reads =
+            reads.or_else(|| self.reads.partial(&self.writes, &self.properties).filter(|_| is_optimistic()));
         let decision = Rc::new(Cell::new(None));
         let answer = Rc::clone(&decision);
         sim.with(|world| world.in_flight += 1);
@@ -131,7 +134,15 @@ impl Commit {
                         .expect("validation uses the commit timestamp");
                     let mut snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
                     coordinator.on_validated(
-                        self.reads.validate(self.start, &self.properties, &mut snapshot, || ()).await
+                        self.reads
+                            .validate(
+                                self.start,
+                                &self.properties,
+                                coordinator.validated_by_entry(),
+                                &mut snapshot,
+                                || (),
+                            )
+                            .await
                             == Ok(true),
                     );
                     faults::aim(sim, partition_of(self.primary));
@@ -191,9 +202,7 @@ impl Commit {
     fn proposal(&self, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
         let version = CommitHeader { version: self.terms.version, operations: Vec::new() };
         let (terms, purpose) = match entry {
-            Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => {
-                (&self.terms, Purpose::Write(self.id))
-            }
+            _ if entry.is_commit() => (&self.terms, Purpose::Write(self.id)),
             Entry::Lock { .. } | Entry::Stage { .. } => (&version, Purpose::Write(self.id)),
             _ => (&version, Purpose::Other),
         };

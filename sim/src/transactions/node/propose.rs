@@ -84,7 +84,7 @@ pub(super) fn encode(ticket: &Ticket, partition: usize, terms: &CommitHeader, en
         Entry::Advance(_) => "Advance",
         Entry::Write { .. } => "Write",
         Entry::Transact { .. } => "Transact",
-        Entry::OnePhase { .. } => "OnePhase",
+        Entry::OnePhase { .. } | Entry::OnePhaseAt { .. } => "OnePhase",
         Entry::Lock { .. } => "Lock",
         Entry::Stage { .. } => "Stage",
         Entry::Renew { .. } => "Renew",

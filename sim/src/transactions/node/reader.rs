@@ -166,6 +166,9 @@ impl Network<'_> {
         }
         if !page.met.is_empty() {
             sim.with(|world| world.situations.count(Situation::LockedRowRead));
+            if options.replicas == Replicas::Any {
+                faults::isolate_reader(sim, partition).await;
+            }
         }
         Ok((admitted, page))
     }

@@ -11,6 +11,7 @@ use crate::{
 };
 
 pub(super) async fn run_oracle(sim: Sim) {
+    sim.with(|world| world.oracle.has_term_reports = world.profile.has_term_reports);
     loop {
         sim.with(|world| {
             let lags = world.oracle.has_unapplied() && world.fault(Topic::Tardy, 600);
@@ -44,12 +45,16 @@ pub(super) async fn initialize_leader(sim: Sim, partition: usize, term: u64) {
 }
 
 async fn request(sim: &Sim, requester: Requester) -> LeaderWindow {
+    let (report, issued_before) = sim.with(|world| {
+        let votes = world.oracle.has_term_reports && world.choices.chance(Topic::Stale, 60, 800);
+        votes.then(|| (world.oracle.report(1), world.oracle.highest)).unzip()
+    });
     faults::delay(sim).await;
     let answer = Rc::new(Cell::new(None));
     let issued = sim.with(|world| {
         let is_route_stale = world.fault(Topic::Stale, 300);
-        world.oracle.ask(Waiter { answer: Rc::clone(&answer), requester }, is_route_stale);
-        world.oracle.highest
+        world.oracle.ask(Waiter { answer: Rc::clone(&answer), requester, report }, is_route_stale);
+        issued_before.unwrap_or(world.oracle.highest)
     });
     let window = sim.until(|_| answer.get()).await;
     sim.with(|world| world.require(check_increase(issued, window)));

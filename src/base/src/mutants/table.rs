@@ -839,4 +839,20 @@ mutants! {
         "a key that has moved to another node since the projection's timestamp";
     M411 Node Safety "a read by unique key stays narrow after its constraint was dropped",
         "a drop, and a duplicate before the commit";
+    M412 Transactions Safety "a one-phase commit takes a commit timestamp that the partition's clock has passed",
+        "a later reader between the commit timestamp and the entry";
+    M413 Transactions Safety "a one-phase commit with a commit timestamp does not validate its own partition",
+        "write skew in the partition that is written";
+    M414 Transactions Safety "a one-phase commit does not validate the other partitions",
+        "write skew across partitions";
+    M415 Node Safety "a one-phase commit with a commit timestamp deletes a node",
+        "a single write that links to it after the validation";
+    M416 Node Safety "a one-phase commit with a commit timestamp lacks the keys of its residual predicates",
+        "a phantom of a range in the partition that is written";
+    M417 Transactions Safety "one requester's term confirms the oracle for a whole batch",
+        "a delayed request and a new one at a deposed oracle";
+    M418 Transactions Safety "a voter in a later term confirms the oracle",
+        "a request to a deposed oracle";
+    M419 Transactions Safety "a replica takes the intents that it has written since its start for all",
+        "a restart while a row is locked";
 }

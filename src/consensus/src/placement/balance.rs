@@ -86,6 +86,8 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
 }
 
 /// The node that should lead each group: its first willing voter, or another one where that evens out the shares.
+///
+/// A lone partition and the timestamp oracle share a node, so that a transaction there sends no request to another.
 #[cfg(any(feature = "node", test))]
 pub fn preferred_leaders(
     map: &PartitionMap,
@@ -99,6 +101,11 @@ pub fn preferred_leaders(
     };
     let first = map.groups.iter().filter_map(|group| Some((group.group, *candidates_of(group).first()?)));
     let mut leaders: BTreeMap<_, _> = first.insert_all();
+    if let ([meta, partition], true) = (&map.groups[..], level >= FeatureLevel::COMMIT_IDS) {
+        let both = candidates_of(meta).into_iter().find(|peer| candidates_of(partition).contains(peer));
+        both.inspect(|peer| leaders.values_mut().for_each(|leader| *leader = *peer));
+        return leaders;
+    }
     if !is_balanced(map, level) {
         return leaders;
     }

@@ -512,6 +512,13 @@ impl Replica {
         matches!(&self.role, Role::Leader(leader) if self.commit >= leader.first_of_term)
     }
 
+    /// Whether its term says which elections it has voted in: its disk has neither failed nor lost anything.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn knows_its_votes(&self) -> bool {
+        !self.damaged && !matches!(self.role, Role::Faulted(_))
+    }
+
     /// The voter that this replica, which leads, is handing leadership over to.
     #[must_use]
     pub fn handing_over_to(&self) -> Option<ReplicaId> {

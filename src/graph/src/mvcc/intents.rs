@@ -126,7 +126,7 @@ impl Executor<'_> {
             ReadOp::Names { of_edges } => is_node != *of_edges,
             ReadOp::In(_) if is_node => false,
             ReadOp::In(_) => {
-                let target = match Block::decode(&intent.block) {
+                let target = match Block::outline(&intent.block) {
                     Ok(Block::Edge(edge)) => Some(edge.target),
                     _ => {
                         let edge =

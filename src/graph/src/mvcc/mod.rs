@@ -174,6 +174,7 @@ pub struct Found {
     /// The label and endpoints, if the entity is an edge.
     pub edge: Option<Edge>,
     /// The block of the version.
+    #[serde(with = "serde_bytes")]
     pub block: Vec<u8>,
 }
 
@@ -268,7 +269,7 @@ pub(crate) struct Hints {
 
 /// Whether a node is deleted by this version.
 pub(super) fn ends_life(block: &[u8]) -> bool {
-    matches!(Block::decode(block), Ok(Block::Version(version)) if version.deleted)
+    matches!(Block::outline(block), Ok(Block::Version(version)) if version.deleted)
 }
 
 /// Whether a node with this block passes one of the filters.

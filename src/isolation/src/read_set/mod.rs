@@ -3,17 +3,20 @@
 mod repeated;
 pub mod validation;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::PartitionId, raft::GroupId};
 use kotoba_graph::{
     mvcc::{ReadOp, ReadResponse},
     read_set::ReadSet,
-    transaction::Seen,
+    transaction::{Seen, Write, staging},
 };
 use kotoba_query::{EntityKind, Pool, Selection, Share};
-use kotoba_txn::{ConflictKey, LocalReads, PropertySet, WriteScope};
+use kotoba_txn::{ConflictKey, LocalReads, Predicates, PropertySet, ReadKeys, WriteScope};
 
 use crate::{read_set::repeated::RepeatedReads, reader::PartitionRead, values};
 
@@ -22,6 +25,8 @@ const SAVED_PREDICATES_MAX: usize = 4096;
 
 /// Residual predicates of a transaction. Further reads are recorded by their keys alone.
 const SELECTIONS_MAX: usize = 256;
+/// Predicates of [`Reads::partial`], which are this many only for as many labels and types.
+const PARTIAL_PREDICATES_MAX: usize = 1024;
 
 /// All that a transaction has read.
 #[derive(Debug)]
@@ -191,6 +196,27 @@ impl Reads {
                 }
             },
         }
+    }
+
+    /// What a one-phase commit with a commit timestamp carries, from feature level 10. `None`: the writes need locks.
+    ///
+    /// A deleted node does: only its lock keeps a single write from linking to it.
+    pub fn partial(
+        &self,
+        writes: &BTreeMap<GroupId, Vec<Write>>,
+        properties: &PropertySet,
+    ) -> Option<LocalReads<Seen>> {
+        let (partition, writes) =
+            writes.first_key_value().filter(|_| writes.len() == 1 && self.residual.is_some())?;
+        let is_one_chunk = writes.iter().map(Write::size).sum::<usize>() <= staging().chunk_bytes;
+        if !is_one_chunk || writes.iter().any(Write::deletes_node) && !mutant!(M415) {
+            return None;
+        }
+        let mut keys = ReadKeys { predicates: Predicates::default(), properties: properties.clone() };
+        self.all_keys()
+            .take(if mutant!(M416) { 1 } else { 2 })
+            .for_each(|set| set.add_keys_of(*partition, &mut keys));
+        (keys.predicates.len() <= PARTIAL_PREDICATES_MAX).then_some(LocalReads::PartialKeys(keys))
     }
 
     /// About how many entities or predicates validation handles.

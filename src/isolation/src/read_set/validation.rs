@@ -1,7 +1,7 @@
 //! The coordinator's side of validation: conflict keys at the partitions, and residual predicates here. So no replica's verdict depends
 //! on time zones, analyzers or vector arithmetic.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kotoba_consensus::{
     placement::PartitionId,
@@ -10,7 +10,7 @@ use kotoba_consensus::{
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     mvcc::{Found, ReadOp, ReadResponse},
-    read_set::Validation,
+    read_set::{ReadSet, Validation},
     validation::ConflictQuery,
 };
 use kotoba_query::EntityKind;
@@ -72,26 +72,39 @@ impl ValidationReader for Validator<'_> {
 }
 
 impl Reads {
-    /// Whether all reads at `start` would have the same results for a later reader. `on_round` reports progress.
+    /// Whether all reads at `start` would have the same results for a later reader. Those in the `skipped` partition are
+    /// not checked. `on_round` reports progress.
     pub async fn validate(
         &self,
         start: Timestamp,
         properties: &PropertySet,
+        skipped: Option<GroupId>,
         reader: &mut impl ValidationReader,
         on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
         if let Some(repeated) = &self.repeated {
             return Box::pin(repeated.is_unchanged(reader)).await;
         }
+        let mut exact = self.keys.validation(start, properties).without(skipped);
         if let Some(residual) = self.residual() {
+            // A few other keys join the filter. Mostly nothing passes it, and one round is enough.
+            let mut filter = residual.keys.clone();
+            if self.keys.is_one_question() {
+                filter.extend(&self.keys);
+            }
+            let Matches { by_keys, by_predicates } =
+                Box::pin(residual.matches(&filter, start, properties, skipped, reader)).await?;
+            if self.keys.is_one_question() {
+                exact.restrict_to(&by_keys);
+            }
             // The keys decide where a candidate matches: they resolve locks, so that the older of two transactions wins.
             let mut validation = residual.keys.validation(start, properties);
-            validation.restrict_to(&Box::pin(residual.suspects(start, properties, reader)).await?);
+            validation.restrict_to(&by_predicates);
             if !check_keys(validation, reader, &on_round).await? {
                 return Ok(false);
             }
         }
-        check_keys(self.keys.validation(start, properties), reader, &on_round).await
+        check_keys(exact, reader, &on_round).await
     }
 }
 
@@ -123,21 +136,33 @@ async fn check_keys(
     }
 }
 
+/// The partitions in which a write or an intent may pass a filter, and those in which it may also satisfy a residual predicate.
+#[derive(Default)]
+struct Matches {
+    by_keys: Vec<GroupId>,
+    by_predicates: Vec<GroupId>,
+}
+
 impl ResidualReads {
-    /// The partitions in which a write or an intent may satisfy a residual predicate.
-    async fn suspects(
+    async fn matches(
         &self,
+        filter: &ReadSet,
         since: Timestamp,
         properties: &PropertySet,
+        skipped: Option<GroupId>,
         reader: &mut impl ValidationReader,
-    ) -> Result<Vec<GroupId>, ClusterError> {
+    ) -> Result<Matches, ClusterError> {
         let question = Arc::new(ReadOp::Candidates(ConflictQuery {
             since,
-            reads: self.keys.keys(properties),
+            reads: filter.keys(properties),
             is_probe: false,
         }));
-        let mut open = self.keys.partitions().map(partition_of).collect::<Result<Vec<_>, _>>()?;
-        let (mut suspects, mut work) = (Vec::new(), 0);
+        let mut open = BTreeSet::from_iter(filter.partitions())
+            .into_iter()
+            .filter(|group| Some(*group) != skipped)
+            .map(partition_of)
+            .collect::<Result<Vec<_>, _>>()?;
+        let (mut matches, mut work) = (Matches::default(), 0);
         for limit in [bound!(FIRST_PAGE_CHANGES), u32::MAX] {
             let requests = Vec::from_iter(open.iter().map(|partition| PartitionRead {
                 limit,
@@ -155,10 +180,15 @@ impl ResidualReads {
                     work > EVALUATED_BYTES_MAX || self.accepts(candidate)
                 };
                 open.extend(resume.map(|_| partition));
-                suspects.extend(found.iter().any(&mut is_suspect).then_some(partition));
+                matches.by_keys.extend(found.first().map(|_| partition.group()));
+                matches.by_predicates.extend(found.iter().any(&mut is_suspect).then(|| partition.group()));
             }
         }
-        Ok(suspects.into_iter().chain(open).map(PartitionId::group).collect())
+        for group in open.into_iter().map(PartitionId::group) {
+            matches.by_keys.push(group);
+            matches.by_predicates.push(group);
+        }
+        Ok(matches)
     }
 
     /// The version of an edge does not name its type, so it is tried on the selections of all types.

@@ -1,7 +1,7 @@
 //! Carries out [write fences](kotoba_txn::Fence) on the partitions that this node leads.
 
-use kotoba_consensus::raft::{GroupId, Index, PeerId, Replica, RoleKind};
-use kotoba_txn::{Fence, LogEnd};
+use kotoba_consensus::raft::{GroupId, Index, PeerId, Replica, ReplicaId, RoleKind};
+use kotoba_txn::{Fence, Leadership, LogEnd, TermReport};
 
 use super::Driver;
 use crate::handle::fence::FenceCommand;
@@ -17,6 +17,12 @@ impl<V: Send + 'static> Driver<V> {
             FenceCommand::LogEnd(reply) => {
                 let end = |replica: &Replica| LogEnd { replica: replica.id(), last: replica.last().index };
                 _ = reply.send(self.meta_replica().map(end));
+            }
+            FenceCommand::Term(reply) => _ = reply.send(self.meta_replica().and_then(TermReport::of)),
+            FenceCommand::Leadership(reply) => {
+                let leadership = self.meta_replica().and_then(Leadership::of);
+                let peers = leadership.as_ref().and_then(|leadership| self.meta_peers(&leadership.voters));
+                _ = reply.send(leadership.zip(peers));
             }
             FenceCommand::Lift(index) => self.barrier = self.barrier.max(index),
         }
@@ -37,9 +43,11 @@ impl<V: Send + 'static> Driver<V> {
     fn create_fence(&self) -> Option<(Fence, Vec<PeerId>)> {
         let replica = self.meta_replica()?;
         let fence = Fence::at(replica.last().index, replica.commit(), replica.configuration())?;
-        let peers = fence.voters().iter().map(|voter| self.node.peer_of(GroupId::META, *voter));
-        let peers = peers.collect::<Option<_>>()?;
-        Some((fence, peers))
+        self.meta_peers(fence.voters()).map(|peers| (fence, peers))
+    }
+
+    fn meta_peers(&self, voters: &[ReplicaId]) -> Option<Vec<PeerId>> {
+        voters.iter().map(|voter| self.node.peer_of(GroupId::META, *voter)).collect()
     }
 
     /// A write that is waiting goes first, so that readers cannot starve it.

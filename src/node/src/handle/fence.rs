@@ -1,7 +1,7 @@
-//! Requests to the driver about [write fences](kotoba_txn::Fence).
+//! Requests to the driver about [write fences](kotoba_txn::Fence), and the other quorum reads of the meta group.
 
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
-use kotoba_txn::{Fence, LogEnd};
+use kotoba_txn::{Fence, Leadership, LogEnd, TermReport};
 use tokio::sync::oneshot;
 
 use super::{Command, NodeHandle};
@@ -14,6 +14,10 @@ pub enum FenceCommand {
     Accept { groups: Vec<GroupId>, index: Index, reply: oneshot::Sender<bool> },
     /// Answered with the end of this node's log of the meta group.
     LogEnd(oneshot::Sender<Option<LogEnd>>),
+    /// Answered with this node's term in the meta group.
+    Term(oneshot::Sender<Option<TermReport>>),
+    /// Answered with this node's leadership of the meta group, and the nodes of its voters.
+    Leadership(oneshot::Sender<Option<(Leadership, Vec<PeerId>)>>),
     /// The meta group has committed this entry.
     Lift(Index),
 }

@@ -4,6 +4,7 @@
 //! depends on; what it remembers are hints (`hints`) and facts that never change (`locations`).
 
 pub(crate) mod barrier;
+mod cluster;
 mod hints;
 pub mod hooks;
 pub(crate) mod locations;

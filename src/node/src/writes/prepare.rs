@@ -193,10 +193,6 @@ impl Router {
         (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.shared.known())
     }
 
-    pub(crate) fn has_commit_ids(&self) -> bool {
-        self.handle.shared.level() >= FeatureLevel::COMMIT_IDS
-    }
-
     /// The highest timestamp that a write can have before the oracle issues one above `known`.
     pub(super) fn reach_of(&self, known: Timestamp) -> Timestamp {
         if self.has_commit_ids() { known.stride_end() } else { known }

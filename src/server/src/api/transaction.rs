@@ -278,7 +278,7 @@ impl KotobaCluster {
         mut body: impl for<'t> FnMut(&'t mut Transaction) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
     ) -> Result<T, ClusterError> {
         let transactions = self.transactions().await?;
-        let (until, mut age) = (transactions.deadline(), None);
+        let (until, mut age) = (transactions.router.deadline(), None);
         loop {
             let mut transaction = Transaction(transactions.begin_embedded(age).await?);
             age = Some(transaction.0.age());

@@ -133,7 +133,7 @@ impl TransactionManager {
     /// Whether the node would answer a weak read now.
     pub async fn serves(&self, options: &QueryOptions) -> bool {
         if !self.has_closed_timestamps() {
-            return self.is_alone();
+            return self.router.is_alone();
         }
         // Without a bound a probe needs no rounds, so an idle cluster stays idle.
         self.refresh_safe_timestamp();
@@ -143,7 +143,7 @@ impl TransactionManager {
 
     /// A lone node is its own majority, and earlier feature levels have no change rows.
     fn has_closed_timestamps(&self) -> bool {
-        self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.is_alone()
+        self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.router.is_alone()
     }
 
     async fn await_candidate(&self, options: &QueryOptions) -> Option<Candidate> {
@@ -228,7 +228,8 @@ impl TransactionManager {
             is_due.then(|| state.refreshed_at = Some(Instant::now())).is_some()
         });
         if is_due {
-            let closed: Vec<_> = self.partitions().map(|partition| self.closed_here(partition)).collect();
+            let closed: Vec<_> =
+                self.router.partitions().map(|partition| self.closed_here(partition)).collect();
             self.closing.update(|state| {
                 state.is_partial = closed.contains(&None);
                 state.safe.on_closed(closed);
@@ -243,12 +244,12 @@ impl TransactionManager {
     /// The admission indexes of a reader at or below the safe timestamp.
     pub(super) fn closed_everywhere(&self) -> GroupMap<Index> {
         let mut admitted = GroupMap::default();
-        self.partitions().for_each(|partition| admitted.insert(partition.group(), CLOSED));
+        self.router.partitions().for_each(|partition| admitted.insert(partition.group(), CLOSED));
         admitted
     }
 
     fn is_isolated(&self) -> bool {
-        self.router.handle.shared.health.borrow().sick.get(&self.peer()) == Some(&Sickness::Isolated)
+        self.router.handle.shared.health.borrow().sick.get(&self.router.peer()) == Some(&Sickness::Isolated)
     }
 }
 

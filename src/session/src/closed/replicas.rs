@@ -3,48 +3,44 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use kotoba_consensus::placement::PartitionId;
+use kotoba_isolation::projection::RoundAdmission;
 use kotoba_txn::Timestamp;
 
 use crate::{
     TransactionManager,
-    calls::{Call, Reply},
+    calls::{self, Call, Reply},
     read::transport::ADMISSION,
 };
 
 impl TransactionManager {
-    /// Whether this node has a replica that follows its log. One that is arriving, retired or replaying may be far behind.
-    pub(crate) fn holds(&self, partition: PartitionId) -> bool {
-        let (group, routing) = (partition.group(), &self.router.routing);
-        let is_placed = routing.meta().map.group(group).is_some_and(|placed| {
-            placed.replica_at(self.peer()).is_some_and(|replica| !placed.changing.contains(&replica))
-        });
-        is_placed
-            && routing.keeps_up(group)
-            && self.router.handle.hint(group).is_some_and(|hint| !hint.is_replaying())
+    /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
+    pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        match timestamp <= self.safe_timestamp() {
+            true => self.closed_round(timestamp, since),
+            false => self.reads.admit_round(timestamp, since, None).await,
+        }
     }
 
-    /// This node if it holds the partition, else the nearest replica. Further attempts go through the others.
-    pub(crate) fn nearest_replica(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
-        let own = self.holds(partition).then(|| self.peer());
-        if own.is_some() && attempt == 0 {
-            return own;
-        }
-        let (group, routing) = (partition.group(), &self.router.routing);
-        let (meta, leader, mut others) = (routing.meta(), routing.leader(group), routing.replicas(group));
-        let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
-        let health = self.router.handle.shared.health.borrow();
-        others.retain(|peer| self.router.peers.is_connected(*peer) && !health.silent.contains(peer));
-        others.sort_by_key(|&peer| {
-            (!health.is_fit(peer), zone(peer) != zone(self.peer()), Some(peer) != leader)
-        });
-        own.into_iter().chain(others).cycle().nth(attempt as usize)
+    /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
+    pub(crate) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
+        let is_unchanged = |partition: &PartitionId| {
+            self.closed_here(*partition) >= Some(timestamp)
+                && self.router.reads.is_unchanged(*partition, since)
+        };
+        let changed = self
+            .router
+            .partitions()
+            .filter(|partition| !is_unchanged(partition))
+            .map(PartitionId::group)
+            .collect();
+        RoundAdmission { admitted: self.closed_everywhere(), changed, is_fenced: false }
     }
 
     /// The closed timestamp of this node's replica, if it holds the partition.
     pub(crate) fn closed_here(&self, partition: PartitionId) -> Option<Timestamp> {
         let reads = &self.router.reads;
-        self.holds(partition).then(|| reads.closed(partition, Timestamp(u64::MAX)).ok()).flatten()
+        self.router.holds(partition).then(|| reads.closed(partition, Timestamp(u64::MAX)).ok()).flatten()
     }
 
     pub(crate) fn serve_closed(&self, partitions: &[u32]) -> Vec<Option<Timestamp>> {
@@ -55,15 +51,15 @@ impl TransactionManager {
     /// Asks the nearest replica of each partition, and raises the safe timestamp.
     pub(super) async fn poll_closed(&self) {
         let mut routes = BTreeMap::<_, Vec<u32>>::new();
-        for partition in self.partitions() {
-            routes.entry(self.nearest_replica(partition, 0)).or_default().push(partition.0);
+        for partition in self.router.partitions() {
+            routes.entry(self.router.nearest_replica(partition, 0)).or_default().push(partition.0);
         }
         let asking = routes.into_iter().map(|(server, partitions)| async move {
             let Some(peer) = server else { return vec![None] };
-            if peer == self.peer() {
+            if peer == self.router.peer() {
                 return self.serve_closed(&partitions);
             }
-            match self.call(peer, || Call::Closed(partitions.clone()), ADMISSION).await {
+            match calls::send(&self.router, peer, || Call::Closed(partitions.clone()), ADMISSION).await {
                 Ok(Some(Reply::Closed(closed))) if closed.len() == partitions.len() => closed,
                 _ => vec![None],
             }

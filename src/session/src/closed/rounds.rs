@@ -74,10 +74,10 @@ impl Rounds {
         let (reads, routing) = (&manager.router.reads, &manager.router.routing);
         let versions = Some(reads.versions_written());
         // A cluster without transactions does not depend on the oracle.
-        if versions == self.versions && self.failures == 0 || manager.known() == Timestamp::ZERO {
+        if versions == self.versions && self.failures == 0 || manager.router.known() == Timestamp::ZERO {
             return false;
         }
-        let led = || manager.partitions().filter(|partition| routing.leads(partition.group()));
+        let led = || manager.router.partitions().filter(|partition| routing.leads(partition.group()));
         let Some(closed) = led().filter_map(|partition| manager.closed_here(partition)).min() else {
             return false;
         };
@@ -119,7 +119,7 @@ impl Rounds {
         let (closing, until, began) = (&manager.closing, Instant::now() + ROUND_MAX, clock::now());
         let quiet = (Instant::now(), manager.router.reads.versions_written());
         self.quiet = None;
-        let timestamp = manager.allocate_timestamp(until).await?;
+        let timestamp = manager.timestamps.allocate_timestamp(until).await?;
         closing.update(|state| state.safe.on_round(timestamp, began));
         if is_in_demand && self.is_unchanged(manager, timestamp).await {
             self.quiet = Some(quiet);
@@ -127,8 +127,12 @@ impl Rounds {
         }
         manager.router.handle.shared.metrics.closing_rounds.inc();
         let advance = Entry::Advance(timestamp);
-        let advancing =
-            join_all(manager.partitions().map(|partition| manager.propose_once(partition, &advance, until)));
+        let advancing = join_all(
+            manager
+                .router
+                .partitions()
+                .map(|partition| manager.proposer.propose_once(partition, &advance, until)),
+        );
         let following = async {
             let has_followed = is_in_demand && manager.projection.follow(timestamp).await;
             closing.state.send_modify(|_| ());
@@ -147,11 +151,11 @@ impl Rounds {
     /// Whether nothing was written since all partitions were last closed. Then that snapshot is still the latest.
     async fn is_unchanged(&self, manager: &TransactionManager, timestamp: Timestamp) -> bool {
         let (since, reads) = (self.advanced.max(manager.safe_timestamp()), &manager.router.reads);
-        let mut held = manager.partitions().filter(|partition| manager.holds(*partition));
+        let mut held = manager.router.partitions().filter(|partition| manager.router.holds(*partition));
         if since == Timestamp::ZERO || held.any(|partition| reads.newest_version(partition) >= Some(since)) {
             return false;
         }
-        let changed = manager.admit_round(timestamp, since, None).await.changed.len();
+        let changed = manager.reads.admit_round(timestamp, since, None).await.changed.len();
         manager.closing.update(|state| state.safe.on_admitted(since, timestamp, changed))
     }
 }
@@ -163,6 +167,7 @@ impl TransactionManager {
         loop {
             // A follower would hear of the commit only with the next heartbeat.
             let behind = self
+                .router
                 .partitions()
                 .filter(|partition| self.closed_here(*partition).is_some_and(|closed| closed < timestamp));
             join_all(

@@ -3,29 +3,40 @@
 //! A claim is a version of the registers, which only one node can win, so no two ranges of a cluster overlap. Restored and imported
 //! entities bring ids from other clusters, so a range is used only if no partition has an id in it.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use futures_util::future::try_join_all;
 use kotoba_graph::{
     mvcc::{IdQuery, ReadOp},
     numeric_id,
 };
+use kotoba_node::routing::Router;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::{sync::Mutex, time::timeout};
 
-use crate::TransactionManager;
+use crate::{read::transport::ReadService, schema::registers::RegisterClient};
 
-/// What is left of the node's latest range. A restart loses it.
-#[derive(Debug, Default)]
-pub(crate) struct IdAllocator(Mutex<Range<i64>>);
+/// A node's source of ids.
+#[derive(Debug)]
+pub(crate) struct IdAllocator {
+    router: Arc<Router>,
+    registers: Arc<RegisterClient>,
+    reads: Arc<ReadService>,
+    /// What is left of the latest range. A restart loses it.
+    ids: Mutex<Range<i64>>,
+}
 
-impl TransactionManager {
+impl IdAllocator {
+    pub(crate) fn new(router: Arc<Router>, registers: Arc<RegisterClient>, reads: Arc<ReadService>) -> Self {
+        Self { router, registers, reads, ids: Mutex::default() }
+    }
+
     pub(crate) async fn allocate_numeric_id(&self) -> Result<i64, ClusterError> {
-        if let Some(id) = self.id_allocator.0.try_lock().ok().and_then(|mut ids| ids.next()) {
+        if let Some(id) = self.ids.try_lock().ok().and_then(|mut ids| ids.next()) {
             return Ok(id);
         }
         let refill = async {
-            let mut ids = self.id_allocator.0.lock().await;
+            let mut ids = self.ids.lock().await;
             loop {
                 match ids.next() {
                     Some(id) => return Ok(id),
@@ -48,10 +59,13 @@ impl TransactionManager {
 
     /// A range that no other node has. It is empty if some of its ids are in use.
     async fn claim_ids(&self) -> Result<Range<i64>, ClusterError> {
-        let claim = self.claim_register_version().await?;
+        let claim = self.registers.claim_register_version().await?;
         let ids = numeric_id::claimed_range(&self.router.routing.meta().cluster_id.to_string(), claim);
-        let (question, until) = (ReadOp::NumericIds(IdQuery::AnyIn(ids.clone())), self.deadline());
-        let reads = self.partitions().map(|partition| self.read_latest(partition, question.clone(), until));
+        let (question, until) = (ReadOp::NumericIds(IdQuery::AnyIn(ids.clone())), self.router.deadline());
+        let reads = self
+            .router
+            .partitions()
+            .map(|partition| self.reads.read_latest(partition, question.clone(), until));
         let is_free = try_join_all(reads).await?.iter().all(|response| response.found.is_empty());
         Ok(if is_free { ids } else { Range::default() })
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `id_allocator` | the numeric ids of new entities |
 //! | `prepare` | chooses the kind of commit |
+//! | `one_phase_backoff` | stops trying one phase while that fails |
 //! | `two_phase` | drives the coordinator |
 //! | `cleanup_schedule` | lets commits share the flushes of their cleanup |
 //! | `single_node` | the commit of a one-node cluster |
@@ -12,6 +13,7 @@
 
 pub(super) mod cleanup_schedule;
 pub(super) mod id_allocator;
+pub(super) mod one_phase_backoff;
 pub(crate) mod prepare;
 pub(crate) mod proposal;
 mod single_node;

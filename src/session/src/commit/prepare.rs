@@ -16,7 +16,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Timestamp, WriteScope};
 
 use super::{proposal::Committer, two_phase::TwoPhaseCommit};
-use crate::{Transaction, TransactionManager, effects::DeferredChange};
+use crate::{Transaction, effects::DeferredChange};
 
 /// A commit in one log entry lands at its partition's clock. That may be this much behind, so that its time is right to 100 ms.
 const TIMESTAMP_AGE_MAX: Duration = Duration::from_millis(80);
@@ -76,7 +76,7 @@ impl Transaction {
             return Ok(None);
         }
         self.lock_for_commit().await?;
-        let prepared = self.core.prepare(self.manager.can_stage()).await?;
+        let prepared = self.core.prepare(self.manager.router.can_stage()).await?;
         self.activity.reauthorize(&self.manager.users);
         self.activity.check()?;
         Ok(Some(prepared))
@@ -93,7 +93,7 @@ impl Transaction {
             return Ok(());
         }
         writes.keys().try_for_each(|partition| self.manager.router.handle.shared.check_room(*partition))?;
-        let can_stage = self.manager.can_stage();
+        let can_stage = self.manager.router.can_stage();
         for (partition, writes) in writes.iter().filter(|_| !can_stage) {
             let bytes: usize = writes.iter().map(Write::size).sum();
             if bytes > TRANSACTION_BYTES_MAX {
@@ -107,13 +107,14 @@ impl Transaction {
         }
         let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
         let changes = if is_of_edges { WriteScope::Edges } else { WriteScope::All };
-        let CommitPlan { plan, reads, properties } = self.core.plan(writes, &terms).await?;
+        let CommitPlan { mut plan, reads, properties } = self.core.plan(writes, &terms).await?;
         let mut committer = Committer::default();
-        if self.manager.has_commit_ids() {
-            let is_one_entry = plan.writes.len() == 1 && (plan.reads.is_some() || self.manager.is_alone());
+        if self.manager.router.has_commit_ids() {
+            let is_one_entry =
+                plan.writes.len() == 1 && (plan.reads.is_some() || self.manager.router.is_alone());
             let is_late = is_one_entry && self.began.elapsed() > TIMESTAMP_AGE_MAX;
             let known = if is_late {
-                Box::pin(self.manager.recent_timestamp(TIMESTAMP_AGE_MAX)).await
+                Box::pin(self.manager.timestamps.recent_timestamp(TIMESTAMP_AGE_MAX)).await
             } else {
                 Timestamp::ZERO
             };
@@ -124,6 +125,11 @@ impl Transaction {
         {
             self.on_committed(timestamp);
             return Ok(());
+        }
+        if plan.reads.is_none() {
+            plan.reads = reads
+                .partial(&plan.writes, &properties)
+                .filter(|_| self.manager.one_phase_backoff.allows_attempt());
         }
         let commit = TwoPhaseCommit {
             manager: Arc::clone(&self.manager),
@@ -147,17 +153,5 @@ impl Transaction {
         self.manager.router.handle.shared.learn_timestamp(timestamp);
         self.activity.committed.store(timestamp.0, Ordering::Relaxed);
         self.activity.contention.release();
-    }
-}
-
-impl TransactionManager {
-    /// The partition that a node with this CID lies in.
-    pub(crate) fn partition_of_node(&self, node: &kotoba_graph::Cid) -> PartitionId {
-        self.router.routing.meta().map.partition_of(&node.to_bytes())
-    }
-
-    /// All partitions.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        self.router.routing.partitions()
     }
 }

@@ -1,6 +1,6 @@
 //! Proposes a transaction's entries to partitions, until their outcome is known.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kotoba_consensus::{placement::PartitionId, raft::PeerId};
@@ -14,8 +14,8 @@ use kotoba_node::{
     handle::{Applied, AppliedOutcome},
     peers::ForwardResponder,
     probe::Step,
-    routing::Route,
-    writes::{Session, Turn},
+    routing::{Route, Router},
+    writes::{OwnSession, Session, Turn},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
@@ -25,7 +25,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{TransactionManager, backoff};
+use crate::backoff;
 
 /// How long to wait for one response.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
@@ -34,7 +34,18 @@ pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 /// successor may have many chunks to apply.
 const LARGE_STEP_FACTOR: u32 = 6;
 
-impl TransactionManager {
+/// Proposes the entries of all transactions that this node coordinates, in one session.
+#[derive(Debug)]
+pub(crate) struct Proposer {
+    router: Arc<Router>,
+    session: OwnSession,
+}
+
+impl Proposer {
+    pub(crate) fn new(router: Arc<Router>) -> Self {
+        Self { router, session: OwnSession::default() }
+    }
+
     /// The deadline of a large commit's step that begins now.
     pub(crate) fn large_step_deadline(&self) -> Instant {
         Instant::now() + self.router.deadline * LARGE_STEP_FACTOR

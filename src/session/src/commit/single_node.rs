@@ -28,10 +28,10 @@ impl Transaction {
         changes: WriteScope,
     ) -> Result<Option<Timestamp>, ClusterError> {
         let (manager, handle) = (&self.manager, &self.manager.router.handle);
-        let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && manager.is_alone();
+        let is_fit = plan.writes.len() == 1 && plan.reads.is_none() && manager.router.is_alone();
         let Some(since) = self.core.snapshot().append_counts().filter(|_| is_fit) else { return Ok(None) };
         let writes = &plan.writes[&plan.primary];
-        if manager.can_stage()
+        if manager.router.can_stage()
             && writes.len() > 1
             && writes.iter().map(Write::size).sum::<usize>() > staging().chunk_bytes
         {
@@ -45,8 +45,8 @@ impl Transaction {
         if !single_node.holds(*handle.shared.append_counts()) {
             return Ok(None);
         }
-        let (until, writes) = (manager.deadline(), writes.clone());
-        let turn = manager.turn(until).await?;
+        let (until, writes) = (manager.router.deadline(), writes.clone());
+        let turn = manager.proposer.turn(until).await?;
         let entry =
             in_session(&turn.session(), &Entry::Transact { from: plan.from, reads: Vec::new(), writes });
         let read = reads.partitions().collect();

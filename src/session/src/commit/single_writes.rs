@@ -70,7 +70,7 @@ pub(crate) async fn run(
                 TransactionHook::Finish(partition, holders) => {
                     let transactions = Arc::clone(&transactions);
                     kotoba_runtime::spawn(async move {
-                        tell([reply], &transactions.finish_committed(partition, holders).await);
+                        tell([reply], &transactions.intents.finish_committed(partition, holders).await);
                     });
                     continue;
                 }
@@ -103,13 +103,20 @@ pub(crate) async fn run(
         if !refreshing.is_empty() {
             let transactions = Arc::clone(&transactions);
             kotoba_runtime::spawn(async move {
-                transactions.refresh_timestamp().await;
+                transactions.timestamps.refresh_timestamp().await;
                 tell(refreshing, &Ok(()));
             });
         }
         if !allocating.is_empty() {
             kotoba_runtime::spawn(async move {
-                tell(allocating, &transactions.allocate_timestamp(transactions.deadline()).await.map(drop));
+                tell(
+                    allocating,
+                    &transactions
+                        .timestamps
+                        .allocate_timestamp(transactions.router.deadline())
+                        .await
+                        .map(drop),
+                );
             });
         }
     }

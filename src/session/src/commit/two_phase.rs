@@ -106,7 +106,7 @@ impl TwoPhaseCommit {
         let (mut turns, mut in_flight) = (BTreeMap::new(), FuturesUnordered::<BoxFuture<'_, _>>::new());
         let (mut renewal, mut is_answered) = (next_renewal(), false);
         // Only progress renews the locks. `None` from the validation on, whose rounds have their own deadlines.
-        let mut stalled_at = Some(self.manager.deadline());
+        let mut stalled_at = Some(self.manager.router.deadline());
         let is_contended = self.activity.upgrade().is_some_and(|activity| activity.contention.has_lock());
         let mut schedule = self.manager.cleanup_schedule.begin(is_long || is_contended);
         let error: ClusterError = loop {
@@ -115,9 +115,9 @@ impl TwoPhaseCommit {
                     Output::Propose(request) => {
                         let turn = turns.remove(&request.number);
                         let until = if is_large {
-                            self.manager.large_step_deadline()
+                            self.manager.proposer.large_step_deadline()
                         } else {
-                            self.manager.deadline()
+                            self.manager.router.deadline()
                         };
                         let interval = self.before_proposal(attempt, &request.entry, &mut schedule);
                         in_flight.push(self.propose(attempt, request, turn, until, interval).boxed());
@@ -125,15 +125,17 @@ impl TwoPhaseCommit {
                     Output::AllocateTimestamp => {
                         let allocating = Step::CommitTimestamp.run(
                             GroupId::META,
-                            self.manager.allocate_commit_timestamp(self.manager.deadline()),
+                            self.manager.timestamps.allocate_commit_timestamp(self.manager.router.deadline()),
                         );
                         in_flight.push(async { allocating.await.map(Completion::Timestamp) }.boxed());
                     }
                     Output::Validate(at) => {
                         stalled_at = None;
                         let on_round = || has_validated_more.store(true, Relaxed);
-                        let validating =
-                            Step::Validation.run(primary, self.validate(attempt, start_ts, at, on_round));
+                        let validating = Step::Validation.run(
+                            primary,
+                            self.validate(attempt, start_ts, at, coordinator.validated_by_entry(), on_round),
+                        );
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -160,7 +162,7 @@ impl TwoPhaseCommit {
             match completion.expect("a coordinator that has not ended waits for something") {
                 Ok(Completion::Outcome { number, outcome, turn, is_renewal }) => {
                     if !is_renewal {
-                        stalled_at = Some(self.manager.deadline());
+                        stalled_at = Some(self.manager.router.deadline());
                     }
                     kotoba_runtime::debug!(?attempt, number, ?outcome, "a step of a commit");
                     coordinator.on_outcome(number, outcome);
@@ -190,11 +192,12 @@ impl TwoPhaseCommit {
         attempt: Attempt,
         start_ts: Timestamp,
         commit_ts: Timestamp,
+        skipped: Option<GroupId>,
         on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
         let activity = self.manager.internal_activity();
         let mut reader = Validator::new(&*self.manager, &*activity, commit_ts, Some(attempt));
-        self.reads.validate(start_ts, &self.properties, &mut reader, on_round).await
+        self.reads.validate(start_ts, &self.properties, skipped, &mut reader, on_round).await
     }
 
     /// Returns the interval whose next tick an entry waits for.
@@ -231,22 +234,16 @@ impl TwoPhaseCommit {
         }
         let turn = match turn {
             Some(turn) => turn,
-            None => manager.turn(until).await?,
+            None => manager.proposer.turn(until).await?,
         };
         let changes = if entry.ends_another(attempt) { WriteScope::All } else { self.changes };
-        let terms = match entry {
-            Entry::Commit { .. } | Entry::Transact { .. } | Entry::OnePhase { .. } => self.terms.clone(),
-            _ => CommitHeader { version: self.terms.version, operations: Vec::new() },
+        let terms = match entry.is_commit() {
+            true => self.terms.clone(),
+            false => CommitHeader { version: self.terms.version, operations: Vec::new() },
         };
-        let (committer, is_slow_to_encode) = match &entry {
-            Entry::Lock { writes, .. }
-            | Entry::Stage { writes, .. }
-            | Entry::Transact { writes, .. }
-            | Entry::OnePhase { writes, .. } => {
-                (self.committer.clone(), writes.iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES)
-            }
-            _ => (Committer::default(), false),
-        };
+        let committer = if entry.writes().is_empty() { Committer::default() } else { self.committer.clone() };
+        let is_slow_to_encode = entry.writes().iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES;
+        let is_optimistic = matches!(entry, Entry::OnePhaseAt { .. });
         let (session, step) = (turn.session(), Step::of(&entry));
         let is_renewal = matches!(entry, Entry::Renew { .. });
         let bytes = manager
@@ -255,7 +252,11 @@ impl TwoPhaseCommit {
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }
-        let outcome = step.run(to, manager.propose(partition_of(to)?, bytes, changes, until)).await?;
+        let outcome =
+            step.run(to, manager.proposer.propose(partition_of(to)?, bytes, changes, until)).await?;
+        if is_optimistic {
+            manager.one_phase_backoff.record(outcome != Outcome::Inconclusive);
+        }
         Ok(Completion::Outcome { number, outcome, turn, is_renewal })
     }
 

@@ -73,7 +73,7 @@ impl Transaction {
     /// A conflict, if the read set has changed since the old start timestamp.
     async fn refresh_snapshot(&mut self, footprint: Footprint) -> Result<(), ClusterError> {
         let manager = &self.manager;
-        if !self.core.refresh(manager.fresh_snapshot(manager.deadline()).await?).await? {
+        if !self.core.refresh(manager.fresh_snapshot(manager.router.deadline()).await?).await? {
             manager.router.handle.shared.metrics.conflicts.inc();
             self.report_conflict_with(|| {
                 if mutant!(M385) { self.core.footprint(None, |_| true) } else { footprint }

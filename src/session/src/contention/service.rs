@@ -116,7 +116,7 @@ impl TransactionManager {
                 locks.released.notify_waiters();
             }
             LockRequest::Acquire { owner, footprint, is_retry } => {
-                let has_expired = locks.table().expire(now, |owner| self.lock_timeout(owner));
+                let has_expired = locks.table().expire(now, |owner| self.intents.lock_timeout(owner));
                 locks.table().request(now, owner, footprint, is_retry);
                 if has_expired {
                     locks.released.notify_waiters();

@@ -153,7 +153,7 @@ impl TransactionManager {
         self: &Arc<Self>,
         activity: &Arc<Activity>,
     ) -> Result<Transaction, ClusterError> {
-        Ok(self.reader_at(activity, self.allocate_timestamp(self.deadline()).await?))
+        Ok(self.reader_at(activity, self.timestamps.allocate_timestamp(self.router.deadline()).await?))
     }
 
     /// Erases all that a statement has asked for, and has the nodes rewrite their files.
@@ -188,7 +188,7 @@ impl TransactionManager {
 
     /// Has the files rewritten even if this node dies. Returns the mark that replaces the earlier ones.
     async fn mark_erasing(&self, earlier: &[Timestamp]) -> Result<Timestamp, ClusterError> {
-        let mark = self.allocate_commit_timestamp(self.deadline()).await?;
+        let mark = self.timestamps.allocate_commit_timestamp(self.router.deadline()).await?;
         let marking = self.change_retention(|retention, _| {
             retention.erasing.retain(|mark| !earlier.contains(mark));
             retention.erasing.push(mark);
@@ -238,7 +238,10 @@ impl TransactionManager {
         let mut places = BTreeMap::<PartitionId, BTreeSet<RowKey>>::new();
         for entity in found {
             let node = entity.edge.as_ref().map_or(entity.identity, |edge| edge.source);
-            places.entry(self.partition_of_node(&Cid::from_digest(node))).or_default().insert(entity.place());
+            places
+                .entry(self.router.partition_of_node(&Cid::from_digest(node)))
+                .or_default()
+                .insert(entity.place());
         }
         let erasing = places.into_iter().map(|(partition, places)| async move {
             for places in Vec::from_iter(places).chunks(bound!(PLACES_PER_ENTRY)) {
@@ -256,7 +259,7 @@ impl TransactionManager {
         places: &[RowKey],
         keeps_current: bool,
     ) -> Result<(), ClusterError> {
-        let until = self.large_step_deadline();
+        let until = self.proposer.large_step_deadline();
         while Instant::now() < until {
             let mut reader = self.fresh_reader(activity).await?;
             let entry = HistoryEntry::Erase {
@@ -345,7 +348,7 @@ impl Transaction {
 
     /// Nodes of different kinds may share a key, so it must name only one.
     async fn node_with_key(&mut self, key: &str) -> Result<Option<Identity>, ClusterError> {
-        self.manager.await_level(FeatureLevel::COMMIT_IDS, self.manager.deadline()).await?;
+        self.manager.router.await_level(FeatureLevel::COMMIT_IDS, self.manager.router.deadline()).await?;
         let found = self
             .read_to_end(self.core.everywhere(ReadOp::History(HistoryQuery::Keyed(key.to_owned()))))
             .await?;
@@ -371,7 +374,7 @@ impl Transaction {
     /// The edges of all generations of nodes, deleted or not.
     async fn stored_edges_of(&mut self, nodes: &[Found]) -> Result<Vec<Found>, ClusterError> {
         let nodes = BTreeSet::from_iter(nodes.iter().map(|node| node.identity));
-        if self.manager.has_commit_ids() && !nodes.is_empty() {
+        if self.manager.router.has_commit_ids() && !nodes.is_empty() {
             let query = HistoryQuery::EndedEdges(nodes.into_iter().map(|node| (node, u64::MAX)).collect());
             return self.read_to_end(self.core.everywhere(ReadOp::History(query))).await;
         }

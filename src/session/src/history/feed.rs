@@ -51,8 +51,10 @@ impl TransactionManager {
                 return Ok(self.locate(point).await?.0);
             }
             self.await_history().await?;
-            let mut reader =
-                self.reader_at(&self.internal_activity(), self.allocate_timestamp(self.deadline()).await?);
+            let mut reader = self.reader_at(
+                &self.internal_activity(),
+                self.timestamps.allocate_timestamp(self.router.deadline()).await?,
+            );
             let responses =
                 reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             let earliest =
@@ -94,7 +96,7 @@ impl TransactionManager {
                 let what = "other consumers of the change feed hold its share of --query-memory on this node";
                 return Err(ClusterError::new(ErrorCode::Busy, what));
             }
-            let now = self.allocate_timestamp(self.deadline()).await?;
+            let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
             Ok(self.open_feed(&self.feed_activity(), from, now).await)
         })
     }

@@ -45,7 +45,7 @@ pub(super) fn refusal(what: impl Into<String>) -> ClusterError {
 
 impl TransactionManager {
     async fn await_history(&self) -> Result<(), ClusterError> {
-        self.await_level(FeatureLevel::CHANGE_ROWS, self.deadline()).await
+        self.router.await_level(FeatureLevel::CHANGE_ROWS, self.router.deadline()).await
     }
 
     async fn propose_history(
@@ -53,17 +53,18 @@ impl TransactionManager {
         partition: PartitionId,
         entry: &HistoryEntry,
     ) -> Result<Outcome, ClusterError> {
-        let until = self.large_step_deadline();
-        let turn = self.turn(until).await?;
+        let until = self.proposer.large_step_deadline();
+        let turn = self.proposer.turn(until).await?;
         let session = turn.session();
         let (request, acked_below) = (RequestId(session.request_id), RequestId(session.acked_below));
-        self.propose(
-            partition,
-            entry.encode(&session.client_id, request, acked_below),
-            WriteScope::All,
-            until,
-        )
-        .await
+        self.proposer
+            .propose(
+                partition,
+                entry.encode(&session.client_id, request, acked_below),
+                WriteScope::All,
+                until,
+            )
+            .await
     }
 }
 
@@ -92,7 +93,7 @@ impl Transaction {
         let mut by_partition = BTreeMap::<PartitionId, Vec<u32>>::new();
         for (position, (source, _)) in (0..).zip(edges) {
             by_partition
-                .entry(self.manager.partition_of_node(&Cid::from_digest(*source)))
+                .entry(self.manager.router.partition_of_node(&Cid::from_digest(*source)))
                 .or_default()
                 .push(position);
         }
@@ -124,7 +125,7 @@ impl Transaction {
     /// For each edge, all stored [incarnations](kotoba_graph::history::lineage) of its relationship. Below feature level 10 that is
     /// only the edge itself.
     async fn incarnations(&mut self, edges: Vec<Found>) -> Result<Vec<Vec<Found>>, ClusterError> {
-        if !self.manager.has_commit_ids() {
+        if !self.manager.router.has_commit_ids() {
             return Ok(edges.into_iter().map(|edge| vec![edge]).collect());
         }
         let source = |edge: &Found| edge.edge.as_ref().map_or(edge.identity, |ends| ends.source);
@@ -142,7 +143,7 @@ impl Transaction {
 
     /// Makes every later write a conflict.
     fn record_all_changes(&mut self) {
-        self.core.record(self.manager.partitions(), &ReadOp::History(HistoryQuery::Earliest));
+        self.core.record(self.manager.router.partitions(), &ReadOp::History(HistoryQuery::Earliest));
     }
 
     /// Tells the client if the snapshot at a timestamp may have lost entities.

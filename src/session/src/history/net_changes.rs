@@ -195,7 +195,7 @@ impl Transaction {
             let mut by_partition = BTreeMap::<PartitionId, Vec<Identity>>::new();
             for node in nodes {
                 by_partition
-                    .entry(self.manager.partition_of_node(&Cid::from_digest(*node)))
+                    .entry(self.manager.router.partition_of_node(&Cid::from_digest(*node)))
                     .or_default()
                     .push(*node);
             }

@@ -182,7 +182,7 @@ impl TransactionManager {
     /// The position of a point in time that is not in the future, and a timestamp that was issued for the call.
     pub(crate) async fn locate(&self, point: PointInTime) -> Result<(FeedPosition, Timestamp), ClusterError> {
         self.await_history().await?;
-        let now = self.allocate_timestamp(self.deadline()).await?;
+        let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
         let PointInTime::Time(micros) = point else {
             let position = point.resolve(&TimeAnchors::default())?;
             return if position.timestamp <= now {

@@ -81,7 +81,7 @@ impl Transaction {
                 vec![Box::pin(self.erase(request, wait)).await?]
             }
             GraphProcedure::Retention => {
-                manager.latest_registers().await?;
+                manager.registers.latest_registers().await?;
                 retention_rows(&self.retention()?, &*manager.anchors().await)
             }
             GraphProcedure::SetRetention | GraphProcedure::Hold | GraphProcedure::Release => {
@@ -143,10 +143,10 @@ impl Transaction {
         if after.is_none() && !self.core.is_read_only() {
             // A later version of the entity is a conflict.
             self.core.record(
-                [self.manager.partition_of_node(&Cid::from_digest(identity))],
+                [self.manager.router.partition_of_node(&Cid::from_digest(identity))],
                 &ReadOp::Nodes(vec![identity]),
             );
-            self.core.record(self.manager.partitions(), &ReadOp::Edges(vec![identity]));
+            self.core.record(self.manager.router.partitions(), &ReadOp::Edges(vec![identity]));
         }
         let resume = after.and_then(|after| postcard::from_bytes::<VersionsResume>(after).ok());
         let question = Arc::new(ReadOp::History(HistoryQuery::Versions(identity)));
@@ -156,12 +156,13 @@ impl Transaction {
             ..PartitionRead::new(partition, Arc::clone(&question))
         };
         let likeliest = resume.as_ref().map_or_else(
-            || self.manager.partition_of_node(&Cid::from_digest(identity)),
+            || self.manager.router.partition_of_node(&Cid::from_digest(identity)),
             |resume| PartitionId(resume.partition),
         );
         // An edge may be in any partition.
-        let others =
-            Vec::from_iter(self.manager.partitions().filter(|other| *other != likeliest && resume.is_none()));
+        let others = Vec::from_iter(
+            self.manager.router.partitions().filter(|other| *other != likeliest && resume.is_none()),
+        );
         let mut reader = self.manager.reader_at(&self.activity, self.core.timestamp());
         for partitions in [vec![likeliest], others] {
             let responses = reader.core.ask(partitions.iter().copied().map(read).collect()).await?;
@@ -267,7 +268,7 @@ impl Transaction {
             .await?;
         Ok(DeferredChange::Hold(
             name,
-            Hold { timestamp, expires: Timestamp(manager.known().0.saturating_add(lasts)) },
+            Hold { timestamp, expires: Timestamp(manager.router.known().0.saturating_add(lasts)) },
         ))
     }
 }

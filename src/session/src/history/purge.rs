@@ -53,7 +53,7 @@ impl TransactionManager {
         purged: &mut BTreeMap<PartitionId, Timestamp>,
     ) -> Result<bool, ClusterError> {
         // Before the fence's timestamp is issued.
-        let led = self.partitions().filter(|partition| self.router.routing.leads(partition.group()));
+        let led = self.router.partitions().filter(|partition| self.router.routing.leads(partition.group()));
         let collected = led.map(|partition| Ok((partition, self.router.reads.oldest_snapshot(partition)?)));
         let (mut is_fenced, mut is_complete) = (false, true);
         for (partition, end) in collected.collect::<Result<Vec<_>, ClusterError>>()? {
@@ -81,10 +81,11 @@ impl TransactionManager {
     }
 
     async fn fence(&self) -> Result<bool, ClusterError> {
-        let fence = HistoryEntry::Fence(self.allocate_timestamp(self.deadline()).await?);
+        let fence = HistoryEntry::Fence(self.timestamps.allocate_timestamp(self.router.deadline()).await?);
         sleep(FENCE_AGE).await;
         let outcomes =
-            try_join_all(self.partitions().map(|partition| self.propose_history(partition, &fence))).await?;
+            try_join_all(self.router.partitions().map(|partition| self.propose_history(partition, &fence)))
+                .await?;
         Ok(outcomes.iter().all(|outcome| *outcome == Outcome::Done))
     }
 
@@ -99,7 +100,7 @@ impl TransactionManager {
             limit: bound!(EDGES_PER_ENTRY, 2),
             ..PartitionRead::new(partition, Arc::clone(&question))
         };
-        let (mut requests, mut is_done) = (Vec::from_iter(self.partitions().map(read)), true);
+        let (mut requests, mut is_done) = (Vec::from_iter(self.router.partitions().map(read)), true);
         while !requests.is_empty() {
             let responses = reader.core.ask(requests.clone()).await?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
@@ -111,7 +112,7 @@ impl TransactionManager {
                     .extend(response.resume.map(|resume| PartitionRead { after: Some(resume), ..request }));
             }
         }
-        match purge.tombstones_entry(self.allocate_timestamp(self.deadline()).await?) {
+        match purge.tombstones_entry(self.timestamps.allocate_timestamp(self.router.deadline()).await?) {
             Some(entry) if is_done => Ok(self.propose_history(partition, &entry).await? == Outcome::Done),
             _ => Ok(is_done),
         }

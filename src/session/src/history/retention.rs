@@ -34,10 +34,10 @@ impl TransactionManager {
         &self,
         mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
     ) -> Result<(), ClusterError> {
-        let changing = self.change_register(Register::Retention, |bytes| {
+        let changing = self.registers.change_register(Register::Retention, |bytes| {
             let before = decode(bytes)?;
             let mut after = before.clone();
-            change(&mut after, self.known())?;
+            change(&mut after, self.router.known())?;
             Ok((after != before).then(|| after.encode()))
         });
         changing.await.map(drop)
@@ -94,7 +94,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
     {
         let horizon = retention.horizon();
         for partition in
-            manager.partitions().filter(|partition| manager.router.routing.leads(partition.group()))
+            manager.router.partitions().filter(|partition| manager.router.routing.leads(partition.group()))
         {
             if collected.get(&partition) >= Some(&horizon) {
                 continue;

@@ -267,7 +267,7 @@ impl<'t> Revert<'t> {
         for (ends, (id, block, source_generation)) in lost {
             let (edge, mut action, mut new) = (relationship(*id, ends, block)?, Action::Restore, None);
             // A concurrent revert may restore it too.
-            let partition = self.now.manager.partition_of_node(&Cid::from_digest(ends.source));
+            let partition = self.now.manager.router.partition_of_node(&Cid::from_digest(ends.source));
             let siblings = Ends { nodes: vec![ends.source], labels: vec![ends.label.clone()] };
             self.now.core.record([partition], &ReadOp::Out(siblings));
             let generations =

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     TransactionManager,
-    calls::{Call, Reply},
+    calls::{self, Call, Reply},
     supervision::activity::{Abort, Activity},
 };
 
@@ -75,10 +75,10 @@ impl TransactionManager {
     }
 
     async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {
-        if peer == self.peer() {
+        if peer == self.router.peer() {
             return Some(self.scrubbed());
         }
-        match self.call(peer, || Call::Scrubbed, SILENCE_MAX).await {
+        match calls::send(&self.router, peer, || Call::Scrubbed, SILENCE_MAX).await {
             Ok(Some(Reply::Scrubbed(timestamp))) => Some(timestamp),
             _ => None,
         }

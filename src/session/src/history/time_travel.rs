@@ -21,7 +21,7 @@ impl TransactionManager {
             && position.is_snapshot()
             && position.timestamp > Timestamp::ZERO
             && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
-            && self.partitions().all(|partition| self.closed_here(partition).is_some())
+            && self.router.partitions().all(|partition| self.closed_here(partition).is_some())
         {
             let snapshot =
                 ReadSnapshot::admitted(position.timestamp, self.closed_everywhere(), Locality::Closed);

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::TransactionManager;
+use super::resolver::IntentResolver;
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -41,25 +41,25 @@ struct Cleanup {
 }
 
 /// Scans the partitions that this node leads, as long as it runs.
-pub(crate) async fn run(transactions: Weak<TransactionManager>) {
+pub(crate) async fn run(resolver: Weak<IntentResolver>) {
     let mut cleanups = BTreeMap::<(PartitionId, Leftover), Cleanup>::new();
     loop {
         sleep(SCAN_INTERVAL).await;
-        let Some(transactions) = transactions.upgrade() else { return };
-        if transactions.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
+        let Some(resolver) = resolver.upgrade() else { return };
+        if resolver.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
             continue;
         }
         let mut before = std::mem::take(&mut cleanups);
-        for key in transactions.leftovers() {
+        for key in resolver.leftovers() {
             let mut cleanup =
                 before.remove(&key).unwrap_or_else(|| Cleanup { first_seen: Instant::now(), task: None });
             let (Leftover::Record { attempt, .. } | Leftover::Locks(Holder { attempt, .. })) = key.1;
-            let is_expired = cleanup.first_seen.elapsed() >= transactions.lock_timeout(attempt);
+            let is_expired = cleanup.first_seen.elapsed() >= resolver.lock_timeout(attempt);
             if is_expired && cleanup.task.as_ref().is_none_or(JoinHandle::is_finished) {
-                let (transactions, (partition, leftover)) = (Arc::clone(&transactions), key.clone());
+                let (resolver, (partition, leftover)) = (Arc::clone(&resolver), key.clone());
                 cleanup.task = Some(kotoba_runtime::spawn(async move {
                     // After a failure the next scan finds the leftover again.
-                    let outcome = transactions.clean_up(partition, &leftover).await;
+                    let outcome = resolver.clean_up(partition, &leftover).await;
                     kotoba_runtime::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
                 }));
             }
@@ -71,10 +71,12 @@ pub(crate) async fn run(transactions: Weak<TransactionManager>) {
     }
 }
 
-impl TransactionManager {
+impl IntentResolver {
     fn leftovers(&self) -> Vec<(PartitionId, Leftover)> {
         let mut leftovers = Vec::new();
-        for partition in self.partitions().filter(|partition| self.router.routing.leads(partition.group())) {
+        for partition in
+            self.router.partitions().filter(|partition| self.router.routing.leads(partition.group()))
+        {
             let Ok((records, holders)) = self.router.reads.left_of_transactions(partition) else {
                 continue;
             };
@@ -91,8 +93,8 @@ impl TransactionManager {
     /// Waits while a transaction renews its locks, and then aborts it unless it has committed.
     async fn clean_up_locks(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
         let (mut resolver, mut is_large) = (LockResolver::default(), false);
-        while self.can_stage() {
-            match self.record(holder, self.deadline()).await? {
+        while self.router.can_stage() {
+            match self.record(holder, self.router.deadline()).await? {
                 Some(Record::Committed { at, .. }) if is_large => {
                     let finish = Entry::Finish { attempt: holder.attempt, decision: Some(at) };
                     return self.resolve_many(partition, &finish).await;
@@ -102,7 +104,7 @@ impl TransactionManager {
             }
             sleep(self.lock_timeout(holder.attempt)).await;
         }
-        self.remove(partition, holder, self.deadline()).await
+        self.remove(partition, holder, self.router.deadline()).await
     }
 
     async fn clean_up(&self, partition: PartitionId, leftover: &Leftover) -> Result<(), ClusterError> {
@@ -111,13 +113,13 @@ impl TransactionManager {
             Leftover::Record { attempt, commit_ts, ref secondaries } => {
                 for &secondary in secondaries {
                     let finished = self
-                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.deadline())
+                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.router.deadline())
                         .await;
                     if !mutant!(M254) {
                         finished?;
                     }
                 }
-                self.resolve(partition, &Entry::Forget(attempt), self.deadline()).await
+                self.resolve(partition, &Entry::Forget(attempt), self.router.deadline()).await
             }
         }
     }

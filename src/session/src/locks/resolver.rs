@@ -1,18 +1,25 @@
 //! Drives lock resolution for readers that meet other transactions' intents.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_graph::{mvcc::ReadOp, transaction::Entry};
 use kotoba_isolation::reader::partition_of;
-use kotoba_node::probe::Step;
+use kotoba_node::{probe::Step, routing::Router};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Attempt, Holder, Outcome, Record, Timestamp};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
-use crate::{LOCK_TIMEOUT_MS, TransactionManager};
+use crate::{
+    commit::{cleanup_schedule::CleanupSchedule, proposal::Proposer},
+    read::transport::ReadService,
+};
 
+/// The lock timeout: others abort a transaction whose row locks were not renewed for this long.
+const LOCK_TIMEOUT_MS: u64 = 3000;
+/// Concurrent proposals that resolve a page of another transaction's intents. Other requests wait behind them in the applier.
+const PAGES_IN_FLIGHT: usize = 4;
 /// How long the locks of a silent coordinator are respected.
 const ORPHAN_TIMEOUT: Duration = Duration::from_millis(250);
 /// The bits of a coordinator's id that name its node. Earlier versions fill them at random, which at worst aborts a slow commit.
@@ -27,7 +34,26 @@ pub(crate) fn coordinator_id(peer: PeerId, random: u64) -> u64 {
     random & !PEER_MASK | peer.0 & PEER_MASK
 }
 
-impl TransactionManager {
+/// Reads transaction records, and proposes the entries that resolve intents.
+#[derive(Debug)]
+pub(crate) struct IntentResolver {
+    pub(super) router: Arc<Router>,
+    proposer: Arc<Proposer>,
+    reads: Arc<ReadService>,
+    cleanup_schedule: Arc<CleanupSchedule>,
+    page_permits: Semaphore,
+}
+
+impl IntentResolver {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        proposer: Arc<Proposer>,
+        reads: Arc<ReadService>,
+        cleanup_schedule: Arc<CleanupSchedule>,
+    ) -> Self {
+        Self { router, proposer, reads, cleanup_schedule, page_permits: Semaphore::new(PAGES_IN_FLIGHT) }
+    }
+
     /// How long a transaction may keep rows locked before others abort it.
     pub(crate) fn lock_timeout(&self, attempt: Attempt) -> Duration {
         let is_coordinator =
@@ -42,7 +68,7 @@ impl TransactionManager {
         partition: PartitionId,
         holders: BTreeSet<Holder>,
     ) -> Result<(), ClusterError> {
-        let until = self.deadline();
+        let until = self.router.deadline();
         let finishing = holders.into_iter().map(|holder| async move {
             match self.record(holder, until).await? {
                 Some(Record::Committed { at, .. }) => {
@@ -62,7 +88,7 @@ impl TransactionManager {
     ) -> Result<Option<Record>, ClusterError> {
         let primary = partition_of(holder.primary)?;
         let looked = Step::LockResolution
-            .run(holder.primary, self.read_latest(primary, ReadOp::Record(holder.attempt), until))
+            .run(holder.primary, self.reads.read_latest(primary, ReadOp::Record(holder.attempt), until))
             .await?;
         Ok(looked.record)
     }
@@ -75,8 +101,11 @@ impl TransactionManager {
         until: Instant,
     ) -> Result<(), ClusterError> {
         let primary = partition_of(holder.primary)?;
-        let outcome =
-            self.propose_once(primary, &Entry::Abort(holder.attempt), until).await.map_err(of_another)?;
+        let outcome = self
+            .proposer
+            .propose_once(primary, &Entry::Abort(holder.attempt), until)
+            .await
+            .map_err(of_another)?;
         // At the primary too: the abort has resolved only one page.
         if let Outcome::Decided(decision) = outcome {
             self.finish(partition, holder.attempt, decision.filter(|_| !mutant!(M253)), until).await?;
@@ -103,7 +132,7 @@ impl TransactionManager {
         entry: &Entry,
         until: Instant,
     ) -> Result<(), ClusterError> {
-        match self.propose_once(partition, entry, until).await? {
+        match self.proposer.propose_once(partition, entry, until).await? {
             Outcome::Unfinished => self.resolve_many(partition, entry).await,
             _ => Ok(()),
         }
@@ -117,7 +146,9 @@ impl TransactionManager {
     ) -> Result<(), ClusterError> {
         loop {
             let _permit = self.page_permits.acquire().await;
-            if self.propose_once(partition, entry, self.large_step_deadline()).await? != Outcome::Unfinished {
+            if self.proposer.propose_once(partition, entry, self.proposer.large_step_deadline()).await?
+                != Outcome::Unfinished
+            {
                 return Ok(());
             }
         }

@@ -106,7 +106,8 @@ pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Re
             && is_watching
             && std::mem::replace(&mut written, manager.router.reads.versions_written()) != written
         {
-            timestamp = manager.allocate_timestamp(manager.deadline()).await.unwrap_or(timestamp);
+            timestamp =
+                manager.timestamps.allocate_timestamp(manager.router.deadline()).await.unwrap_or(timestamp);
         }
         // A stopped node must not be kept alive by retries.
         let pause = tokio::select! {
@@ -225,11 +226,11 @@ impl Builder {
         let is_closed = timestamp <= manager.safe_timestamp();
         let admission = match is_closed {
             true => manager.closed_round(timestamp, since.unwrap_or_default()),
-            false => manager.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
+            false => manager.reads.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
         };
         let fence = fence.filter(|_| admission.is_fenced_snapshot());
         let RoundAdmission { admitted, changed, .. } = admission;
-        if admitted.len() == manager.partitions().count() {
+        if admitted.len() == manager.router.partitions().count() {
             manager.projection.status.send_if_modified(|status| {
                 // A slow round must not make the next statements wait long.
                 if !is_closed {
@@ -239,8 +240,11 @@ impl Builder {
                 take(&mut status.has_failed)
             });
         }
-        let changed =
-            if since.is_some() { changed } else { manager.partitions().map(PartitionId::group).collect() };
+        let changed = if since.is_some() {
+            changed
+        } else {
+            manager.router.partitions().map(PartitionId::group).collect()
+        };
         let mut stops: Vec<_> = match changed.is_empty() {
             true => Vec::new(),
             false => manager.projection.open_from(lowest).iter().map(|pin| pin.timestamp()).collect(),
@@ -272,13 +276,13 @@ impl Builder {
             && self.fenced_at.is_none_or(|at| at.elapsed() >= RETRY)
             && service.wants_fence.swap(false, Relaxed)
             && service.status.borrow().fence.is_none()
-            && !manager.is_alone();
+            && !manager.router.is_alone();
         if !is_due {
             return None;
         }
         self.fenced_at = Some(Instant::now());
         let (fence, voters) = manager.router.handle.ask_fence(FenceCommand::Create).await?;
-        let timestamp = manager.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
+        let timestamp = manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
         Some((StandingFence { fence, voters }, timestamp))
     }
 
@@ -296,7 +300,7 @@ impl Builder {
             if batch.responses.is_empty() {
                 let requests = self
                     .feed()
-                    .next_requests(|node| manager.partition_of_node(&Cid::from_digest(*node)).group());
+                    .next_requests(|node| manager.router.partition_of_node(&Cid::from_digest(*node)).group());
                 if requests.is_empty() {
                     return Ok(());
                 }

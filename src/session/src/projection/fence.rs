@@ -65,7 +65,7 @@ impl TransactionManager {
             if round_trip < FAR {
                 None
             } else {
-                Box::pin(self.allocate_timestamp(Instant::now() + 2 * round_trip)).await.ok()
+                Box::pin(self.timestamps.allocate_timestamp(Instant::now() + 2 * round_trip)).await.ok()
             }
         };
         if let (false, spare) = Box::pin(join(check, spare)).await {
@@ -99,13 +99,13 @@ impl TransactionManager {
                 false
             });
         }
-        (stands, quorum.iter().filter(|peer| **peer != self.peer()).count() as u32)
+        (stands, quorum.iter().filter(|peer| **peer != self.router.peer()).count() as u32)
     }
 
     /// The voters to ask: healthy ones, in this node's zone first. A voter begins with itself and goes on in order, and other
     /// nodes take turns, so that all are asked equally often.
     fn quorum_of(&self, standing: &StandingFence) -> Vec<PeerId> {
-        let (own, handle, mut voters) = (self.peer(), &self.router.handle, standing.voters.clone());
+        let (own, handle, mut voters) = (self.router.peer(), &self.router.handle, standing.voters.clone());
         let (meta, health) = (handle.meta(), handle.shared.health.borrow().clone());
         let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
         voters.sort_unstable();
@@ -122,10 +122,10 @@ impl TransactionManager {
     }
 
     async fn log_end_at(&self, peer: PeerId, within: Duration) -> Result<Option<LogEnd>, ClusterError> {
-        if peer == self.peer() {
+        if peer == self.router.peer() {
             return Ok(self.router.handle.ask_fence(FenceCommand::LogEnd).await);
         }
-        match self.call(peer, || Call::LogEnd, within).await? {
+        match calls::send(&self.router, peer, || Call::LogEnd, within).await? {
             Some(Reply::LogEnd(end)) => Ok(end),
             Some(_) => Err(calls::unreadable()),
             None => Ok(None),
@@ -143,7 +143,7 @@ impl TransactionManager {
         match self.router.route(GroupId::META, attempt) {
             Route::Here => tokio::time::timeout(ANSWER, self.serve_barrier(fence)).await.ok()?,
             Route::Peer(peer) => {
-                let calling = self.call(peer, || Call::Barrier(fence), ANSWER);
+                let calling = calls::send(&self.router, peer, || Call::Barrier(fence), ANSWER);
                 match self.router.unless_silent(peer, calling).await {
                     Ok(Some(Reply::Barrier(index))) => index,
                     _ => None,

@@ -3,19 +3,16 @@
 //! | module | role |
 //! |---|---|
 //! | `builder` | the task that builds and advances it |
-//! | `admission` | asks all leaders whether anything has changed |
 //! | `fence` | spares that while nothing is written |
 //! | `policy` | decides whether the node keeps one |
 //! | `retained` | bounds the memory that old snapshots keep alive |
 //!
 //! The store stays the truth. Whoever gets no projection reads the store, with the same results.
 
-pub(super) mod admission;
 mod builder;
 mod fence;
 mod policy;
 mod retained;
-mod single_flight;
 
 use std::{
     collections::BTreeSet,
@@ -37,8 +34,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use self::{fence::StandingFence, single_flight::SingleFlight};
+use self::fence::StandingFence;
 use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
+use crate::single_flight::SingleFlight;
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
@@ -245,7 +243,7 @@ impl TransactionManager {
         }
         let until = Instant::now() + BACKPRESSURE;
         let waiting = async {
-            let Ok(timestamp) = self.allocate_timestamp(until).await else { return };
+            let Ok(timestamp) = self.timestamps.allocate_timestamp(until).await else { return };
             demand.send_if_modified(|demand| demand.raise(timestamp));
             let is_over = |status: &Status| {
                 status.has_failed || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)

@@ -59,7 +59,7 @@ pub(super) async fn run(manager: Weak<TransactionManager>) {
     let (mut governor, mut window) = (Governor::default(), (Instant::now(), 0));
     for sample in 1_u64.. {
         let Some(manager) = manager.upgrade() else { return };
-        let (held, all) = (manager.partitions_held(), manager.partitions().count() as u64);
+        let (held, all) = (manager.partitions_held(), manager.router.partitions().count() as u64);
         if sample % u64::from(bound!(WINDOW_SAMPLES)) == 0 {
             let written = manager.router.reads.versions_written();
             let (began, before) = std::mem::replace(&mut window, (Instant::now(), written));
@@ -97,7 +97,7 @@ impl TransactionManager {
     }
 
     fn partitions_held(&self) -> u64 {
-        let (meta, peer) = (self.router.handle.meta(), self.peer());
+        let (meta, peer) = (self.router.handle.meta(), self.router.peer());
         meta.map
             .partitions()
             .filter(|group| !peer.is_tie_breaker() && group.replica_at(peer).is_some())

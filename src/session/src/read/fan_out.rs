@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::transport::{ResponseMemory, is_selective};
 use crate::{
-    TransactionManager,
     calls::{self, Call, Reply},
+    read::transport::ReadService,
 };
 
 /// The first page of one question.
@@ -57,7 +57,7 @@ impl FanOut {
     }
 }
 
-impl TransactionManager {
+impl ReadService {
     /// `None`: the reads have to be made through gRPC.
     pub(super) async fn fan_out(
         &self,
@@ -66,7 +66,7 @@ impl TransactionManager {
         memory: &ResponseMemory,
     ) -> Result<Option<Vec<Answer>>, ClusterError> {
         let count = request.partitions.len();
-        let calling = self.call(peer, || Call::FanOut(request), self.router.deadline);
+        let calling = calls::send(&self.router, peer, || Call::FanOut(request), self.router.deadline);
         let answers = match self.router.unless_silent(peer, calling).await? {
             Some(Reply::FanOut(answers)) if answers.len() == count => answers,
             Some(_) => return Err(calls::unreadable()),

@@ -6,6 +6,7 @@
 //! | `scan` | scans with pushdown |
 //! | `requests` | carries a read's requests, and resolves locks for it |
 //! | `transport` | batches requests by leader, and serves other nodes' |
+//! | `admission` | admits a round, and asks all leaders whether anything has changed |
 //! | `fan_out` | the compact form of one small read of many partitions |
 //! | `batch_gate` | lets concurrent fan-outs share frames |
 //! | `row_cache` | decides which tables are kept in memory |
@@ -13,7 +14,8 @@
 //! | `value_codec` | query values between nodes |
 //! | `shared_snapshot` | one start timestamp for the readers of a one-node cluster |
 
-pub(super) mod batch_gate;
+pub(super) mod admission;
+mod batch_gate;
 pub(super) mod fan_out;
 pub(super) mod names;
 pub(crate) mod pushdown;

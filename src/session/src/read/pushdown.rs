@@ -159,7 +159,7 @@ impl TransactionManager {
             RemoteRequest::Lock(_) => ResponseSize::Small,
             _ => ResponseSize::Any,
         };
-        let answers = self.request(peer, request, size, self.window.get(), within).await;
+        let answers = self.reads.request(peer, request, size, self.window.get(), within).await;
         let answers = answers
             .inspect_err(|error| kotoba_runtime::debug!(peer = peer.0, %error, "a request failed"))
             .ok()?;

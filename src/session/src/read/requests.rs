@@ -13,7 +13,7 @@ use kotoba_txn::{Attempt, Holder, LeaderWindow, Record, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::transport::ResponseMemory;
-use crate::{TransactionManager, backoff};
+use crate::{TransactionManager, backoff, read::transport::ReadService};
 
 pub(crate) struct NodeTransport<'a> {
     manager: &'a TransactionManager,
@@ -41,15 +41,15 @@ impl Transport for NodeTransport<'_> {
     }
 
     fn has_expired(&self, holder: Attempt, waited: Duration) -> bool {
-        waited > self.manager.lock_timeout(holder)
+        waited > self.manager.intents.lock_timeout(holder)
     }
 
     async fn serve(&self, reads: Vec<AdmittedRead>, options: ReadOptions, failures: u32) -> Vec<Answer> {
-        self.manager.read_all(reads, options, &self.memory, failures).await
+        self.manager.reads.read_all(reads, options, &self.memory, failures).await
     }
 
     async fn record(&self, holder: Holder) -> Result<Option<Record>, ClusterError> {
-        let record = self.manager.record(holder, self.manager.deadline()).await?;
+        let record = self.manager.intents.record(holder, self.manager.router.deadline()).await?;
         kotoba_runtime::debug!(?holder, ?record, "a read met an intent");
         Ok(record)
     }
@@ -60,11 +60,11 @@ impl Transport for NodeTransport<'_> {
         holder: Attempt,
         decision: Option<Timestamp>,
     ) -> Result<(), ClusterError> {
-        self.manager.finish(partition, holder, decision, self.manager.deadline()).await
+        self.manager.intents.finish(partition, holder, decision, self.manager.router.deadline()).await
     }
 
     async fn abort(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
-        self.manager.remove(partition, holder, self.manager.deadline()).await
+        self.manager.intents.remove(partition, holder, self.manager.router.deadline()).await
     }
 
     async fn pause(&self) {
@@ -72,7 +72,7 @@ impl Transport for NodeTransport<'_> {
     }
 }
 
-impl TransactionManager {
+impl ReadService {
     /// Reads one partition linearizably, for data that no intent hides.
     pub(crate) async fn read_latest(
         &self,
@@ -91,7 +91,7 @@ impl TransactionManager {
             window: None,
             replicas: Replicas::Leader,
         };
-        let memory = ResponseMemory::new(&*self.internal_activity());
+        let memory = self.response_memory(usize::MAX);
         let began = Instant::now();
         for attempt in 0.. {
             match self.read_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {

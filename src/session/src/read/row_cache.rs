@@ -97,7 +97,7 @@ impl TransactionManager {
     /// Leaders serve all nodes. A follower serves this one, and no incoming hops.
     fn cache_candidates(&self) -> Vec<Candidate> {
         let (routing, reads) = (&self.router.routing, &self.router.reads);
-        let here = self.partitions().filter(|partition| routing.is_here(partition.group()));
+        let here = self.router.partitions().filter(|partition| routing.is_here(partition.group()));
         let (led, followed): (Vec<_>, Vec<_>) = here.partition(|partition| routing.leads(partition.group()));
         let mut candidates = Vec::new();
         for (partitions, is_led) in [(led, true), (followed, false)] {

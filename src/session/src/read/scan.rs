@@ -60,7 +60,11 @@ impl Transaction {
         for part in parts {
             let partition = PartitionId(part.partition);
             let admitted = self.core.view().admitted.get(&partition.group()).copied().unwrap_or(Index::ZERO);
-            match manager.server_of(partition, admitted, 0).filter(|server| *server != manager.peer()) {
+            match manager
+                .reads
+                .server_of(partition, admitted, 0)
+                .filter(|server| *server != manager.router.peer())
+            {
                 Some(server) => routes.entry(server).or_default().push((part, admitted)),
                 None => own.push(part),
             }

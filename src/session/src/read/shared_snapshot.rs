@@ -53,7 +53,7 @@ impl TransactionManager {
         let timestamp = reader.core.timestamp();
         // Sharing begins with the second reader since a write: a lone one would be admitted to all partitions in vain.
         if is_second
-            && self.is_alone()
+            && self.router.is_alone()
             && let Some(admitted) = Box::pin(self.admit_alone(timestamp)).await
         {
             let mut state = self.shared_state();
@@ -69,7 +69,7 @@ impl TransactionManager {
     /// Admits a reader to all partitions, if this node is the only voter of each.
     async fn admit_alone(&self, timestamp: Timestamp) -> Option<GroupMap<Index>> {
         let (groups, mut admitted) =
-            (Vec::from_iter(self.partitions().map(PartitionId::group)), GroupMap::default());
+            (Vec::from_iter(self.router.partitions().map(PartitionId::group)), GroupMap::default());
         let admissions = self.router.handle.admit(groups.clone(), timestamp, None).await;
         for (group, admission) in groups.iter().zip(admissions.into_iter().flatten()) {
             if let Admission::Now(index) = admission {

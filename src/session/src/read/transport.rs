@@ -8,10 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{
-    TryFutureExt as _,
-    future::{BoxFuture, join_all},
-};
+use futures_util::{TryFutureExt as _, future::join_all};
 use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
 use kotoba_consensus::{
     placement::{Duty, PartitionId},
@@ -28,16 +25,16 @@ use kotoba_isolation::{
 use kotoba_node::{
     handle::{Admission, GroupHint, RequestError, of_request},
     probe::{self, Step},
-    routing::Route,
+    routing::Router,
     state::local::LocalReads,
 };
-use kotoba_query::Share;
+use kotoba_query::{Pool, Share};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
     wire::errors,
 };
-use kotoba_runtime::left;
+use kotoba_runtime::{left, scheduler::Scheduler};
 use kotoba_txn::{LeaderWindow, Timestamp};
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
@@ -45,8 +42,10 @@ use tonic::Request;
 
 use super::fan_out::FanOut;
 use crate::{
-    TransactionManager,
     calls::{self, Call, Reply},
+    read::batch_gate::BatchGate,
+    step,
+    supervision::budget::Budget,
     timestamp::leader_window,
 };
 
@@ -72,12 +71,11 @@ impl ResponseMemory {
     const QUANTUM: usize = 16 << 10;
 
     pub(crate) fn new(supervisor: &dyn Supervisor) -> Self {
-        Self::up_to(supervisor, usize::MAX)
+        Self::within(supervisor.pool(), supervisor.statement_bytes_max())
     }
 
-    pub(crate) fn up_to(supervisor: &dyn Supervisor, bytes_max: usize) -> Self {
-        let bytes_max = bytes_max.min(supervisor.statement_bytes_max());
-        Self(Arc::new(Mutex::new(Share::new(supervisor.pool().clone(), "a statement", bytes_max))))
+    fn within(pool: &Pool, bytes_max: usize) -> Self {
+        Self(Arc::new(Mutex::new(Share::new(pool.clone(), "a statement", bytes_max))))
     }
 
     pub(super) fn hold(&self, bytes: usize) -> Result<(), ClusterError> {
@@ -204,32 +202,45 @@ fn serve_read(
     refusal.into_inner().map_or(Ok((admitted, looked)), Err)
 }
 
-impl TransactionManager {
-    /// The node to ask about a partition, which may be this one.
-    pub(crate) fn leader_of(&self, partition: PartitionId, attempt: u32) -> Option<PeerId> {
-        match self.router.route(partition.group(), attempt) {
-            Route::Here => Some(self.peer()),
-            Route::Peer(peer) => Some(peer),
-            Route::Nobody => None,
-        }
+/// Admits readers and serves their requests, here or on other nodes. It resolves no lock.
+#[derive(Debug)]
+pub(crate) struct ReadService {
+    pub(super) router: Arc<Router>,
+    pub(super) scheduler: Arc<Scheduler>,
+    pool: Pool,
+    budget: Budget,
+    pub(super) window: Arc<leader_window::Latest>,
+    batch_gate: BatchGate,
+}
+
+impl ReadService {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        scheduler: Arc<Scheduler>,
+        pool: Pool,
+        budget: Budget,
+        window: Arc<leader_window::Latest>,
+    ) -> Self {
+        Self { router, scheduler, pool, budget, window, batch_gate: BatchGate::default() }
     }
 
-    pub(crate) fn peer(&self) -> PeerId {
-        self.router.handle.shared.peer
+    /// Memory for responses that no statement is charged for.
+    pub(crate) fn response_memory(&self, bytes_max: usize) -> ResponseMemory {
+        ResponseMemory::within(&self.pool, bytes_max.min(self.budget.statement_bytes))
     }
 
     /// The node to ask first for a reader with this admission index.
     pub(crate) fn server_of(&self, partition: PartitionId, admitted: Index, attempt: u32) -> Option<PeerId> {
         if admitted == CLOSED {
-            self.nearest_replica(partition, attempt)
+            self.router.nearest_replica(partition, attempt)
         } else {
-            self.leader_of(partition, attempt)
+            self.router.leader_of(partition, attempt)
         }
     }
 
     /// This node's follower or learner, if it can serve a read. A learner may be far from the leaders, so it serves pruned ones too.
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
-        let is_learner = || self.router.handle.meta().duty_of(self.peer()) == Some(Duty::Learn);
+        let is_learner = || self.router.handle.meta().duty_of(self.router.peer()) == Some(Duty::Learn);
         let group = Some(read.ask.partition.group())
             .filter(|_| read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))?;
         let replica = self.router.handle.hint(group)?;
@@ -252,7 +263,7 @@ impl TransactionManager {
                 return self.server_of(visit.ask.partition, visit.admitted, attempt);
             };
             followers.push((place, visit.ask.partition, follower));
-            Some(self.peer())
+            Some(self.router.peer())
         };
         let servers: Vec<_> = visits.iter().enumerate().map(route).collect();
         let mut answers = self.read_routed(visits, &servers, reading, memory, attempt).await;
@@ -275,7 +286,7 @@ impl TransactionManager {
         memory: &ResponseMemory,
         attempt: u32,
     ) -> Vec<Answer> {
-        if leaders.iter().all(|leader| *leader == Some(self.peer())) {
+        if leaders.iter().all(|leader| *leader == Some(self.router.peer())) {
             return self.read_here(visits, reading, memory).await;
         }
         let mut routes: BTreeMap<PeerId, Vec<AdmittedRead>> = BTreeMap::new();
@@ -287,7 +298,7 @@ impl TransactionManager {
         let is_wide = routes.len() >= bound!(WIDE_NODES, 2) && routes.values().flatten().all(is_selective);
         let _permit = if is_wide && attempt == 0 { Some(self.batch_gate.enter().await) } else { None };
         let asking = routes.into_iter().map(|(peer, visits)| async move {
-            let answers = match peer == self.peer() {
+            let answers = match peer == self.router.peer() {
                 true => self.read_here(visits, reading, memory).await,
                 false => {
                     let groups: Vec<_> = visits
@@ -506,7 +517,7 @@ impl TransactionManager {
                     let decode = move || answers.iter().map(read_answer).collect();
                     let decoded = async {
                         memory.hold(2 * bytes)?;
-                        self.step(bytes > 4 * LARGE_ENCODED_BYTES, decode).await
+                        step(&self.scheduler, bytes > 4 * LARGE_ENCODED_BYTES, decode).await
                     };
                     looked.extend(decoded.await.unwrap_or_else(|error| vec![Err(error); count]));
                 }
@@ -532,7 +543,7 @@ impl TransactionManager {
     ) -> Result<Vec<v1::LookAnswer>, ClusterError> {
         if size == ResponseSize::Small && request.encoded_len() <= calls::REQUEST_BYTES_MAX {
             let call = || Call::Read { window, request: request.encode_to_vec() };
-            match self.router.unless_silent(peer, self.call(peer, call, within)).await? {
+            match self.router.unless_silent(peer, calls::send(&self.router, peer, call, within)).await? {
                 Some(Reply::Read(response)) => {
                     let response = v1::LookResponse::decode(bytes::Bytes::from(response));
                     return Ok(response.map_err(|_| calls::unreadable())?.answers);
@@ -554,31 +565,14 @@ impl TransactionManager {
         Ok(self.router.unless_silent(peer, answer).await?.into_inner().answers)
     }
 
-    /// Serves another node's batch of read requests.
-    pub fn answer(
-        self: &Arc<Self>,
-        request: Request<v1::LookRequest>,
-    ) -> BoxFuture<'_, Result<v1::LookResponse, ClusterError>> {
-        Box::pin(async move {
-            let (window, memory) =
-                (leader_window::read(request.metadata()), ResponseMemory::new(&*self.internal_activity()));
-            self.answer_within(request.into_inner(), window, &memory).await
-        })
-    }
-
-    pub(crate) async fn answer_within(
-        self: &Arc<Self>,
+    /// Serves the reads of another node.
+    pub(crate) async fn serve_batch(
+        &self,
         request: v1::LookRequest,
         window: Option<LeaderWindow>,
         memory: &ResponseMemory,
     ) -> Result<v1::LookResponse, ClusterError> {
         self.window.hear(window);
-        if !request.errand.is_empty() {
-            let looked = self.serve_remote_request(&request.errand).await?.into();
-            return Ok(v1::LookResponse {
-                answers: vec![v1::LookAnswer { looked, ..v1::LookAnswer::default() }],
-            });
-        }
         let (mut visits, mut timestamp) = (Vec::with_capacity(request.looks.len()), None);
         let mut codec = Codec::default();
         for look in request.looks {
@@ -612,7 +606,9 @@ impl TransactionManager {
             bytes += answer.looked.len();
             answer
         });
-        Ok(v1::LookResponse { answers: self.step(size > LARGE_ENCODED_BYTES, || answers.collect()).await? })
+        Ok(v1::LookResponse {
+            answers: step(&self.scheduler, size > LARGE_ENCODED_BYTES, || answers.collect()).await?,
+        })
     }
 }
 

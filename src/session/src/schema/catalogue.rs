@@ -145,12 +145,12 @@ impl TransactionManager {
         &self,
         mut change: impl FnMut(&mut Catalogue) + Send,
     ) -> Result<Catalogue, ClusterError> {
-        if self.has_commit_ids() {
-            let recording = self.change_register(Register::SchemaHistory, |bytes| {
+        if self.router.has_commit_ids() {
+            let recording = self.registers.change_register(Register::SchemaHistory, |bytes| {
                 let (current, mut history) = (self.catalogue()?, SchemaHistory::decode(bytes)?);
                 let mut next = current.clone();
                 change(&mut next);
-                history.record(&current, &next, self.known(), self.retention()?.horizon());
+                history.record(&current, &next, self.router.known(), self.retention()?.horizon());
                 Ok((next != current).then(|| history.encode()))
             });
             // The schema is as it was.
@@ -170,7 +170,7 @@ impl TransactionManager {
         mut change: impl FnMut(&mut Catalogue) + Send,
     ) -> Result<Catalogue, ClusterError> {
         let mut now = Catalogue::default();
-        let changing = self.change_register(Register::Catalogue, |bytes| {
+        let changing = self.registers.change_register(Register::Catalogue, |bytes| {
             let before = Catalogue::decode(bytes)?;
             now = before.clone();
             change(&mut now);
@@ -226,7 +226,7 @@ impl TransactionManager {
             return Ok(());
         }
         let entry = catalogue.guard().entry();
-        let partitions: Vec<PartitionId> = self.partitions().collect();
+        let partitions: Vec<PartitionId> = self.router.partitions().collect();
         let telling = stream::iter(partitions).map(|partition| {
             Step::ConstraintDefinition.run(partition.group(), self.define(partition, entry.clone()))
         });
@@ -235,8 +235,9 @@ impl TransactionManager {
     }
 
     async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
-        let until = self.deadline();
-        while let Outcome::Met(_) = self.propose(partition, entry.clone(), WriteScope::All, until).await?
+        let until = self.router.deadline();
+        while let Outcome::Met(_) =
+            self.proposer.propose(partition, entry.clone(), WriteScope::All, until).await?
             && !mutant!(M269)
         {
             sleep(PAUSE * 10).await;

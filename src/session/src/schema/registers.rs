@@ -11,7 +11,7 @@ use kotoba_consensus::{
     raft::GroupId,
 };
 use kotoba_db_cluster_proto::v1;
-use kotoba_node::routing::Route;
+use kotoba_node::routing::{Route, Router};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
@@ -20,18 +20,29 @@ use kotoba_rpc::{
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
 
-use crate::{PAUSE, TransactionManager, commit::proposal::ANSWER, random_bytes};
+use crate::{PAUSE, commit::proposal::ANSWER, random_bytes, timestamp::client::TimestampClient};
 
-impl TransactionManager {
+/// A node's access to the registers.
+#[derive(Debug)]
+pub(crate) struct RegisterClient {
+    router: Arc<Router>,
+    timestamps: Arc<TimestampClient>,
+}
+
+impl RegisterClient {
+    pub(crate) fn new(router: Arc<Router>, timestamps: Arc<TimestampClient>) -> Self {
+        Self { router, timestamps }
+    }
+
     /// The registers with every change that was acknowledged before the call.
     ///
     /// # Errors
     /// If the meta group has no leader, or the cluster no registers yet.
-    pub fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
+    pub(crate) fn latest_registers(&self) -> BoxFuture<'_, Result<Arc<Registers>, ClusterError>> {
         Box::pin(async move {
-            let until = self.deadline();
-            self.await_level(FeatureLevel::CATALOGUE, until).await?;
-            self.allocate_timestamp(until).await?;
+            let until = self.router.deadline();
+            self.router.await_level(FeatureLevel::CATALOGUE, until).await?;
+            self.timestamps.allocate_timestamp(until).await?;
             Ok(self.router.handle.shared.registers())
         })
     }
@@ -84,7 +95,7 @@ impl TransactionManager {
     /// Proposes a change until the registers show its outcome.
     async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
         let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };
-        let (until, mut attempt) = (self.deadline(), 0);
+        let (until, mut attempt) = (self.router.deadline(), 0);
         while !left(until).is_zero() {
             // The response may be lost, and says less than the registers do.
             let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
@@ -112,7 +123,7 @@ impl TransactionManager {
     }
 
     /// Proposes a change to the meta group, which this node leads.
-    pub fn answer_set(
+    pub(crate) fn answer_set(
         &self,
         request: v1::SetRegisterRequest,
     ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {

@@ -243,7 +243,7 @@ impl Indexer {
             return Ok(None);
         }
         // A search that needs no leader must not wait behind this for long.
-        let timestamp = match manager.allocate_timestamp(Instant::now() + REFRESH / 4).await {
+        let timestamp = match manager.timestamps.allocate_timestamp(Instant::now() + REFRESH / 4).await {
             Err(_) if through.is_some() => return Ok(None),
             timestamp => timestamp?,
         };
@@ -273,7 +273,7 @@ impl Indexer {
         });
         let partitions: Vec<_> = match since {
             Some(_) => admission.changed.into_iter().map(partition_of).collect::<Result<_, _>>()?,
-            None => manager.partitions().collect(),
+            None => manager.router.partitions().collect(),
         };
         let request = |partition| PartitionRead {
             limit: bound!(PAGE_ROWS, 2),

@@ -62,7 +62,8 @@ impl Supervisor {
     async fn reconcile(&mut self, manager: &Arc<TransactionManager>) -> Result<bool, ClusterError> {
         let erased = manager.retention()?.erased;
         // A tie-breaker holds no data, so its searches scan.
-        let defined = if manager.peer().is_tie_breaker() { BTreeMap::new() } else { definitions(manager)? };
+        let defined =
+            if manager.router.peer().is_tie_breaker() { BTreeMap::new() } else { definitions(manager)? };
         let dropped =
             Vec::from_iter(manager.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
         for (id, local) in dropped {
@@ -76,10 +77,10 @@ impl Supervisor {
         }
         // A node without replicas builds an index only for a search.
         let meta = manager.router.handle.meta();
-        let has_replicas = manager.partitions().any(|partition| {
+        let has_replicas = manager.router.partitions().any(|partition| {
             meta.map
                 .group(partition.group())
-                .is_some_and(|placed| placed.replica_at(manager.peer()).is_some())
+                .is_some_and(|placed| placed.replica_at(manager.router.peer()).is_some())
         });
         let mut is_done = true;
         for (id, index) in defined {
@@ -109,7 +110,7 @@ impl Supervisor {
         directory: IndexDirectory,
     ) -> Result<(), ClusterError> {
         // A node that has just started may know only an early catalogue.
-        manager.latest_registers().await?;
+        manager.registers.latest_registers().await?;
         let kept =
             Vec::from_iter(definitions(manager)?.keys().chain(self.indexers.keys()).copied().map(name_of));
         let delete = move || {

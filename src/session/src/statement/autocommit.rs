@@ -53,7 +53,7 @@ impl TransactionManager {
             // The statement reads no data, so it needs neither a new timestamp nor a quorum.
             self.at(
                 activity,
-                ReadSnapshot::at(self.known().max(terms.after.unwrap_or(Timestamp::ZERO))),
+                ReadSnapshot::at(self.router.known().max(terms.after.unwrap_or(Timestamp::ZERO))),
                 None,
             )
         } else {
@@ -167,7 +167,7 @@ impl TransactionManager {
     /// Its bookmark includes every transaction that this node has acknowledged.
     pub fn freshness_of_writes(&self) -> Freshness {
         let mut freshness = Freshness::default();
-        freshness.bookmark = Bookmark(self.known().including().0);
+        freshness.bookmark = Bookmark(self.router.known().including().0);
         freshness
     }
 
@@ -179,11 +179,6 @@ impl TransactionManager {
             freshness.bookmark = Bookmark(Timestamp(committed).including().0);
         }
         freshness
-    }
-
-    /// The deadline for retrying an operation that begins now.
-    pub fn deadline(&self) -> Instant {
-        Instant::now() + self.router.deadline
     }
 }
 

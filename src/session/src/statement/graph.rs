@@ -238,12 +238,12 @@ impl Graph for Transaction {
         let manager = &self.manager;
         match self.core.snapshot().locality() {
             Locality::SharedSnapshot => false,
-            Locality::Closed => !manager.partitions().all(|partition| manager.holds(partition)),
+            Locality::Closed => !manager.router.partitions().all(|partition| manager.router.holds(partition)),
             Locality::Distributed => {
                 manager.has_pushdown()
-                    && manager
-                        .partitions()
-                        .any(|partition| manager.leader_of(partition, 0) != Some(manager.peer()))
+                    && manager.router.partitions().any(|partition| {
+                        manager.router.leader_of(partition, 0) != Some(manager.router.peer())
+                    })
             }
         }
     }

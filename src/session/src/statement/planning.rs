@@ -148,11 +148,12 @@ impl TransactionManager {
         if let Some((_, count)) = self.kept().estimates[place].get(label).filter(is_fresh) {
             return Some(*count);
         }
-        let here = self.partitions().filter(|partition| self.router.routing.is_here(partition.group()));
+        let here =
+            self.router.partitions().filter(|partition| self.router.routing.is_here(partition.group()));
         let samples = here.filter_map(|partition| self.router.reads.estimate(partition, kind, label));
         let (sum, sampled) =
             samples.take(SAMPLED).fold((0_u64, 0), |(sum, sampled), count| (sum + count, sampled + 1));
-        let count = sum.saturating_mul(self.partitions().count() as u64).checked_div(sampled)?;
+        let count = sum.saturating_mul(self.router.partitions().count() as u64).checked_div(sampled)?;
         let estimates = &mut self.kept().estimates[place];
         if estimates.len() >= bound!(KEPT_MAX, 4) {
             estimates.clear();

@@ -99,7 +99,8 @@ impl TransactionManager {
                     "writes are still under way after {limit:?}: their clients may not learn the outcome"
                 );
             }
-            wait(began, LINGER_MAX.min(limit), || self.is_alone() || self.drain.have_drivers_left()).await;
+            wait(began, LINGER_MAX.min(limit), || self.router.is_alone() || self.drain.have_drivers_left())
+                .await;
         })
     }
 }

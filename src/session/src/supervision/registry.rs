@@ -190,7 +190,7 @@ impl TransactionManager {
     /// The transactions of all nodes that respond, oldest first. Only admins see those of other users.
     pub(crate) async fn list(&self, login: &Login) -> Vec<TransactionInfo> {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
-            let listings = match peer == self.peer() {
+            let listings = match peer == self.router.peer() {
                 true => self.registry.list(),
                 false => {
                     self.send_at_any_level(peer, &RemoteRequest::List, PEER_TIMEOUT).await.unwrap_or_default()
@@ -224,7 +224,7 @@ impl TransactionManager {
             let ids: Vec<u64> =
                 ids.iter().flatten().copied().filter(|id| id % PEERS == suffix(peer)).collect();
             async move {
-                let found = match ids.is_empty() || peer == self.peer() {
+                let found = match ids.is_empty() || peer == self.router.peer() {
                     true => Some(self.registry.terminate(&ids)),
                     false => self.send_at_any_level(peer, &RemoteRequest::Terminate(ids), PEER_TIMEOUT).await,
                 };

@@ -42,7 +42,7 @@ impl TransactionManager {
     /// Advances all clocks to the highest. `clocks` has each partition's known clock, which the local replica may lag.
     async fn level_clocks(self: &Arc<Self>, clocks: &mut BTreeMap<PartitionId, Timestamp>) {
         let router = &self.router;
-        for partition in self.partitions() {
+        for partition in self.router.partitions() {
             if let Ok(clock) = router.reads.clock(partition) {
                 let known = clocks.entry(partition).or_insert(clock);
                 *known = clock.max(*known);
@@ -55,7 +55,8 @@ impl TransactionManager {
             if matches!(route, Route::Peer(peer) if router.peers.is_connected(peer)) {
                 let (manager, until) = (Arc::clone(self), Instant::now() + ANSWER);
                 raising.spawn(async move {
-                    let entered = manager.propose_once(partition, &Entry::Advance(highest), until).await;
+                    let entered =
+                        manager.proposer.propose_once(partition, &Entry::Advance(highest), until).await;
                     entered.is_ok().then_some((partition, highest))
                 });
             }

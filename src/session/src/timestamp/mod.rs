@@ -2,10 +2,14 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `oracle` | the oracle on the meta group's leader, and requests to it |
+//! | `client` | requests to the oracle |
+//! | `oracle` | the oracle on the meta group's leader |
+//! | `quorum` | confirms that it leads |
 //! | `leader_window` | the latest stable-leader window |
 //! | `learner` | keeps a learner's partition clocks level |
 
+pub(crate) mod client;
 pub(crate) mod leader_window;
 pub(crate) mod learner;
 pub(crate) mod oracle;
+mod quorum;

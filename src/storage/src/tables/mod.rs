@@ -14,6 +14,7 @@ mod compaction;
 mod generation;
 mod hash_memtable;
 mod leftovers;
+mod lookup_cache;
 mod manifest;
 mod read;
 mod rebuild;

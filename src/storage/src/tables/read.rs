@@ -1,6 +1,6 @@
 //! Reading rows: the newest wherever they are.
 
-use std::{cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{cell::Cell, cmp::Ordering, collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kotoba_base::InsertAll as _;
@@ -134,13 +134,22 @@ impl GroupScan<'_> {
         let within = |key| (GroupKey::of(key) == name).then(|| name.strip(key));
         let (start, end) = (within(stretch.start).unwrap_or_default(), stretch.end.and_then(within));
         let behind = end.map_or_else(|| group.space.next().key(&[]), |end| group.space.key(end));
-        let on_disk = self.version.range(group.space.key(start), Some(behind));
+        let (version, first, is_empty) = (self.version, group.space.key(start), Cell::new(true));
+        let on_disk = (!version.empty_ranges.covers(&first, &behind))
+            .then(|| version.range(first.clone(), Some(behind.clone())));
+        let (is_read, on_disk) =
+            (on_disk.is_some(), on_disk.into_iter().flatten().inspect(|_| is_empty.set(false)));
         let (changed, leaving) = (group.changed.range(start, end), group.leaving.range(start, end));
-        if stretch.descending {
+        let flow = if stretch.descending {
             self.merge(changed.rev(), leaving.rev(), on_disk.rev(), Ordering::Greater, visit)
         } else {
             self.merge(changed, leaving, on_disk, Ordering::Less, visit)
+        };
+        // The merge has asked the tables for a row before it has shown any.
+        if is_read && is_empty.get() {
+            version.empty_ranges.insert(first, behind);
         }
+        flow
     }
 
     /// Shows the rows of three sources in order; `first` says how the next key compares to the others.

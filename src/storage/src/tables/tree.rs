@@ -12,11 +12,12 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use bytes::Bytes;
+use kotoba_base::InsertAll as _;
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SeqNo,
     SequenceNumberCounter, UserKey, UserValue,
@@ -31,14 +32,13 @@ use lsm_tree::{
     table::filter::standard_bloom,
 };
 
-use kotoba_base::InsertAll as _;
-
 use super::{
     Error, Space, TablesOptions,
     compaction::{LEVEL_0_TABLES, LEVELS, Level, Scheduler, Step},
     generation::Generation,
     leftovers::Leftovers,
     lock,
+    lookup_cache::{EmptyRanges, LookupCache},
     manifest::Current,
     sections,
     table_filter::Newest,
@@ -55,6 +55,9 @@ const SHORT_KEY_BYTES: usize = 128;
 const BLOCK_BYTES: u32 = 8 << 10;
 /// Table files that are kept open.
 const OPEN_FILES: usize = 128;
+/// One part in so many of the cache is for rows, and the rest for blocks.
+const LOOKUP_SHARE: u64 = 8;
+const LOOKUP_BYTES_MAX: u64 = 64 << 20;
 
 /// A directory of tables.
 pub(super) struct Tree {
@@ -62,6 +65,9 @@ pub(super) struct Tree {
     scheduler: Mutex<Scheduler>,
     living: Arc<CompactionFilter>,
     newest: Newest,
+    lookups: Arc<LookupCache>,
+    /// Counts the versions.
+    versions: AtomicU64,
     leftovers: Leftovers,
     current: Current,
     /// Rises with each manifest.
@@ -100,8 +106,9 @@ impl Tree {
         let visible = SequenceNumberCounter::default();
         let living = Arc::new(CompactionFilter::default());
         let bloom = BloomConstructionPolicy::BitsPerKey(options.bloom_bits_per_row);
+        let lookup_bytes = (options.cache_bytes / LOOKUP_SHARE).min(LOOKUP_BYTES_MAX);
         let tables = Config::new(directory, sequence.clone(), visible.clone())
-            .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
+            .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes - lookup_bytes)))
             .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES))))
             .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
             // In pieces of a block's size. A whole filter or index has megabytes: a look-up that misses the cache would read
@@ -130,6 +137,8 @@ impl Tree {
             scheduler: Mutex::default(),
             living,
             newest,
+            lookups: Arc::new(LookupCache::new(lookup_bytes as usize)),
+            versions: AtomicU64::new(1),
             leftovers: Leftovers::new(directory),
             current,
             visible,
@@ -159,21 +168,29 @@ impl Tree {
         }
         let runs = tables.iter_levels().flat_map(|level| level.iter());
         let runs = sifted.sort(runs.map(|run| (run.iter().map(lsm_tree::Table::id), Arc::clone(run))));
+        let (lookups, version) = (Arc::clone(&self.lookups), self.versions.fetch_add(1, Relaxed));
         let find = move |key: &[u8]| {
             let hash = standard_bloom::Builder::get_hash(key);
-            for table in runs.that_may_hold(hash).filter_map(|run| run.get_for_key(key)) {
-                if let Some(row) = table.get(key, SeqNo::MAX, hash)? {
-                    return Ok((!row.is_tombstone()).then_some(row.value));
-                }
+            let mut tables = runs.that_may_hold(hash).filter_map(|run| run.get_for_key(key)).peekable();
+            if let Some(known) = tables.peek().map_or(Some(None), |_| lookups.get(version, key, hash)) {
+                return Ok(known);
             }
-            Ok(None)
+            let row = tables.find_map(|table| table.get(key, SeqNo::MAX, hash).transpose()).transpose()?;
+            let value = row.as_ref().filter(|row| !row.is_tombstone()).map(|row| &row.value[..]);
+            lookups.insert(version, key, hash, value);
+            Ok(value.map(Bytes::copy_from_slice))
         };
         let all = tree.get_version_history_lock().latest_version();
         let range = move |bounds: Bounds| {
             let rows = lsm_tree::Tree::create_internal_range(all.clone(), &bounds, SeqNo::MAX, None);
             Box::new(rows) as RowsOnDisk
         };
-        Version { find: Box::new(find), range: Box::new(range), generation: Arc::clone(generation) }
+        Version {
+            find: Box::new(find),
+            range: Box::new(range),
+            empty_ranges: EmptyRanges::default(),
+            generation: Arc::clone(generation),
+        }
     }
 
     /// Writes rows, which come in order of their keys, durably and all at once. `None` removes a row.
@@ -317,7 +334,7 @@ impl Tree {
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 type RowOnDisk = lsm_tree::Result<InternalValue>;
 type RowsOnDisk = Box<dyn DoubleEndedIterator<Item = RowOnDisk>>;
-type Find = dyn Fn(&[u8]) -> lsm_tree::Result<Option<UserValue>> + Send + Sync;
+type Find = dyn Fn(&[u8]) -> lsm_tree::Result<Option<Bytes>> + Send + Sync;
 type Range = dyn Fn(Bounds) -> RowsOnDisk + Send + Sync;
 
 /// Tables as they were at one moment. Their files are kept until it is dropped.
@@ -325,6 +342,7 @@ pub(super) struct Version {
     // The library's types for this cannot be named.
     find: Box<Find>,
     range: Box<Range>,
+    pub(super) empty_ranges: EmptyRanges,
     // Behind them: the directory may go when its tables are closed.
     generation: Arc<Generation>,
 }
@@ -349,8 +367,7 @@ impl Version {
             }
             None => (self.find)(&space.key(rest)),
         };
-        let value = found.map_err(failed("read")).inspect_err(|error| self.note(error))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+        found.map_err(failed("read")).inspect_err(|error| self.note(error))
     }
 
     /// The rows from `start`, which is included, to `end`, which is not. Nothing follows an error.

@@ -230,6 +230,17 @@ fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<us
 }
 
 #[test]
+fn a_lone_partition_and_the_meta_group_prefer_one_willing_leader() {
+    for (nodes, unwilling) in (3..=7).flat_map(|nodes| (0..=3).map(move |peer| (nodes, PeerId(peer)))) {
+        let map = Cluster::new(nodes, 1, 3).state.map;
+        let leaders = balance::preferred_leaders(&map, |peer| peer != unwilling, FeatureLevel::CURRENT);
+        let leader = leaders[&GroupId::META];
+        assert!(leader != unwilling && leaders[&GroupId(1)] == leader, "{nodes} nodes: {leaders:?}");
+        assert!(map.groups.iter().all(|group| group.replica_at(leader).is_some()));
+    }
+}
+
+#[test]
 fn a_growing_cluster_keeps_even_shares_and_moves_little_else() {
     let (mut cluster, mut needed, mut moved) = (Cluster::balanced(3), 0, 0);
     for node in 4..=25 {

@@ -89,7 +89,7 @@ impl Serving {
     }
 
     async fn catch_up(&self) {
-        let _ = timeout(CATCH_UP, self.transactions.latest_registers()).await;
+        let _ = timeout(CATCH_UP, self.transactions.refresh_registers()).await;
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) async fn serve(
     };
     let socket = timeout_at(log_on_by, Box::pin(websocket::accept_if_asked(socket, &guest))).await??;
     // A driver that watches the time pays for it at each read. That is for nothing where it has no other node to turn to.
-    let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.is_alone());
+    let is_alone = guest.services.serving().is_ok_and(|serving| serving.transactions.router.is_alone());
     let mut connection = connection(&guest, (!is_alone).then_some(SILENCE));
     if !is_alone {
         connection.set_routed_silence_max(ROUTED_SILENCE);
@@ -347,7 +347,7 @@ impl ConnectionTask {
         let url = Arc::clone(self.connection.routing_context());
         let is_timed = matches!(request, Request::Commit)
             && routing == Routing::Full
-            && !serving.transactions.is_alone();
+            && !serving.transactions.router.is_alone();
         self.commit_abandoned_at = is_timed.then(|| Instant::now() + ROUTED_SILENCE);
         let mut requests = self
             .idle

@@ -100,7 +100,7 @@ pub(super) fn table(
     };
     let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {
         // What has led the client to the only node leads it there again, whatever that is called elsewhere.
-        Some(given) if serving.transactions.is_alone() => vec![given.into()],
+        Some(given) if serving.transactions.router.is_alone() => vec![given.into()],
         given => {
             let alias = given.filter(|given| is_alias(given, &servers));
             alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect()

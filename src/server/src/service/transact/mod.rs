@@ -173,7 +173,7 @@ impl Dialogue {
     }
 
     fn with_freshness(&mut self, mut summary: v1::Summary) -> v1::Summary {
-        summary.number = self.transactions.known().0;
+        summary.number = self.transactions.router.known().0;
         if let Some(freshness) = self.session.freshness.filter(|_| self.options.level != ReadLevel::Strong) {
             self.options.after = self.options.after.max(freshness.bookmark);
             if freshness.level != ReadLevel::Strong {

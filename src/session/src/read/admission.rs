@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    TransactionManager,
-    calls::{Call, Reply},
-    read::transport::ADMISSION,
+    calls::{self, Call, Reply},
+    read::transport::{ADMISSION, ReadService},
+    step,
 };
 
 /// Asks a node to admit a reader to the partitions that it leads.
@@ -41,26 +41,7 @@ pub(crate) struct Position {
     is_fenced: bool,
 }
 
-impl TransactionManager {
-    /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
-    pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
-        match timestamp <= self.safe_timestamp() {
-            true => self.closed_round(timestamp, since),
-            false => self.admit_round(timestamp, since, None).await,
-        }
-    }
-
-    /// Stands for the admission of a round at or below the safe timestamp, which needs no leader.
-    pub(super) fn closed_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
-        let is_unchanged = |partition: &PartitionId| {
-            self.closed_here(*partition) >= Some(timestamp)
-                && self.router.reads.is_unchanged(*partition, since)
-        };
-        let changed =
-            self.partitions().filter(|partition| !is_unchanged(partition)).map(PartitionId::group).collect();
-        RoundAdmission { admitted: self.closed_everywhere(), changed, is_fenced: false }
-    }
-
+impl ReadService {
     pub(crate) async fn admit_round(
         &self,
         timestamp: Timestamp,
@@ -68,8 +49,8 @@ impl TransactionManager {
         fence: Option<Index>,
     ) -> RoundAdmission {
         let mut routes = BTreeMap::<_, Vec<u32>>::new();
-        for partition in self.partitions() {
-            routes.entry(self.leader_of(partition, 0)).or_default().push(partition.0);
+        for partition in self.router.partitions() {
+            routes.entry(self.router.leader_of(partition, 0)).or_default().push(partition.0);
         }
         let asking = routes.iter().map(|(leader, partitions)| async move {
             let request = AdmissionRequest {
@@ -80,10 +61,10 @@ impl TransactionManager {
                 partitions: partitions.clone(),
             };
             let Some(peer) = *leader else { return Vec::new() };
-            if peer == self.peer() {
+            if peer == self.router.peer() {
                 return self.serve_admission(request).await;
             }
-            let calling = self.call(peer, || Call::Admission(request), 2 * ADMISSION);
+            let calling = calls::send(&self.router, peer, || Call::Admission(request), 2 * ADMISSION);
             match self.router.unless_silent(peer, calling).await {
                 Ok(Some(Reply::Admission(positions))) => positions,
                 failed => {
@@ -139,6 +120,10 @@ impl TransactionManager {
         };
         let positions = move || partitions.into_iter().zip(indexes).map(position).collect();
         // A hung disk must not hold the round up.
-        timeout(ADMISSION, self.step(is_slow, positions)).await.ok().and_then(Result::ok).unwrap_or_default()
+        timeout(ADMISSION, step(&self.scheduler, is_slow, positions))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default()
     }
 }

@@ -1,0 +1,128 @@
+//! Hands the requests of other nodes to the components that serve them.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kotoba_db_cluster_proto::v1;
+use kotoba_node::{
+    handle::fence::FenceCommand,
+    peers::{CallHandler, CallReplier},
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::{LeaderWindow, Requester};
+use prost::Message as _;
+use tokio::time::timeout;
+use tonic::{Request, Response};
+
+use super::{TransactionManager, read::transport::ResponseMemory};
+use crate::{
+    calls::{Call, Reply, unreadable},
+    contention::write_hot_keys,
+    timestamp::{client::Grant, leader_window},
+};
+
+/// The memory of a read beyond which it is abandoned, and made again through gRPC. The response has a third of it at most.
+const READ_MEMORY_BYTES_MAX: usize = 384 << 10;
+
+/// Serves other nodes' calls for as long as this node coordinates transactions.
+pub(super) struct Server(pub(super) Weak<TransactionManager>);
+
+impl CallHandler for Server {
+    fn handle(&self, request: Bytes, reply: CallReplier) {
+        let Some(transactions) = self.0.upgrade() else { return reply.reply(Bytes::new()) };
+        kotoba_runtime::spawn(async move {
+            let within = transactions.router.deadline;
+            let served = timeout(within, transactions.serve_call(&request))
+                .await
+                .unwrap_or(Err(ClusterError::NoLeader));
+            let response = served.unwrap_or_else(|error| match error.code() {
+                ErrorCode::TooLarge => Reply::TooLarge,
+                code => Reply::Failed { code: code.to_string(), message: error.to_string() },
+            });
+            reply.reply(postcard::to_allocvec(&response).expect("plain data always encodes").into());
+        });
+    }
+}
+
+impl TransactionManager {
+    /// Serves another node's batch of read requests.
+    pub fn answer(
+        self: &Arc<Self>,
+        request: Request<v1::LookRequest>,
+    ) -> BoxFuture<'_, Result<v1::LookResponse, ClusterError>> {
+        Box::pin(async move {
+            let (window, memory) =
+                (leader_window::read(request.metadata()), self.reads.response_memory(usize::MAX));
+            self.answer_within(request.into_inner(), window, &memory).await
+        })
+    }
+
+    /// Serves another node's gRPC request for a timestamp.
+    pub fn answer_draw(
+        &self,
+        request: Request<v1::DrawRequest>,
+    ) -> BoxFuture<'_, Result<Response<v1::DrawResponse>, ClusterError>> {
+        Box::pin(async move {
+            let requester = leader_window::read_requester(request.metadata());
+            let Grant { window, registers, hot_keys } =
+                self.timestamps.grant(requester, request.get_ref().registers, None).await?;
+            let mut response =
+                Response::new(v1::DrawResponse { number: window.through.0, registers: registers.into() });
+            leader_window::write(window, response.metadata_mut());
+            write_hot_keys(&hot_keys, response.metadata_mut());
+            Ok(response)
+        })
+    }
+
+    /// Serves another node's change of a register.
+    pub fn answer_set(
+        &self,
+        request: v1::SetRegisterRequest,
+    ) -> BoxFuture<'_, Result<v1::SetRegisterResponse, ClusterError>> {
+        self.registers.answer_set(request)
+    }
+
+    async fn answer_within(
+        self: &Arc<Self>,
+        request: v1::LookRequest,
+        window: Option<LeaderWindow>,
+        memory: &ResponseMemory,
+    ) -> Result<v1::LookResponse, ClusterError> {
+        if request.errand.is_empty() {
+            return self.reads.serve_batch(request, window, memory).await;
+        }
+        self.window.hear(window);
+        let looked = self.serve_remote_request(&request.errand).await?.into();
+        Ok(v1::LookResponse { answers: vec![v1::LookAnswer { looked, ..v1::LookAnswer::default() }] })
+    }
+
+    async fn serve_call(self: &Arc<Self>, request: &[u8]) -> Result<Reply, ClusterError> {
+        let memory = || self.reads.response_memory(bound!(READ_MEMORY_BYTES_MAX, 2048));
+        match postcard::from_bytes(request).map_err(|_| unreadable())? {
+            Call::FanOut(request) => self.reads.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
+            Call::Timestamp { is_for_leader, registers_version } => {
+                let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
+                self.timestamps.grant(requester, registers_version, None).await.map(Reply::Timestamp)
+            }
+            Call::VoterTimestamp { requester, registers_version, report } => {
+                self.timestamps.grant(requester, registers_version, report).await.map(Reply::Timestamp)
+            }
+            Call::Term => Ok(Reply::Term(self.router.handle.ask_fence(FenceCommand::Term).await)),
+            Call::Admission(request) => Ok(Reply::Admission(self.reads.serve_admission(request).await)),
+            Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.ask_fence(FenceCommand::LogEnd).await)),
+            Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
+            Call::Closed(partitions) => Ok(Reply::Closed(self.serve_closed(&partitions))),
+            Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),
+            Call::Read { window, request } => {
+                let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
+                let response = Box::pin(self.answer_within(request, window, &memory())).await?;
+                let too_large = ErrorCode::TooLarge.to_string();
+                if response.answers.iter().any(|answer| answer.error_code == too_large) {
+                    return Ok(Reply::TooLarge);
+                }
+                Ok(Reply::Read(response.encode_to_vec()))
+            }
+        }
+    }
+}
