@@ -229,6 +229,13 @@ async fn a_replay_commits_only_what_the_client_was_told() {
         assert_count(&mut admin, &named("MATCH (n:@) RETURN n.v AS x"), 1 + usize::from(commits));
     }
     assert_count(&mut admin, "MATCH (n:New) RETURN count(n) AS x", 1);
+
+    // The first statement would now fail, although its duplicate is gone by the commit.
+    admin.run("CREATE CONSTRAINT FOR (n:Lock) REQUIRE n.name IS UNIQUE", &[]).unwrap();
+    let locked =
+        ["CREATE (:Lock {name: 'x', own: true})", "CREATE (:Work)", "MATCH (n:Lock {own: true}) DELETE n"];
+    assert!(!commits_beside(&bolt, &locked, &["CREATE (:Lock {name: 'x'})"]));
+    assert_count(&mut admin, "MATCH (n:Work) RETURN count(n) AS x", 0);
     cluster.finish();
 }
 

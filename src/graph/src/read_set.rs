@@ -198,10 +198,13 @@ impl ReadSet {
         ReadKeys { predicates: self.predicates().collect(), properties: self.with(properties) }
     }
 
-    /// Whether each partition may as well check all predicates: they are few, and match nothing outside their own partitions.
+    /// Whether each partition may as well check all predicates: they are few, and none matches in a partition that it was not read from.
     #[must_use]
     pub fn is_one_question(&self) -> bool {
-        !self.is_coarse && self.len <= bound!(COMMON_PREDICATES_MAX)
+        !self.is_coarse
+            && self.len <= bound!(COMMON_PREDICATES_MAX)
+            && (self.shared.is_empty()
+                || self.local.keys().all(|partition| self.searched.contains(partition)))
     }
 
     /// Begins to validate the reads of a transaction that started at `since`.

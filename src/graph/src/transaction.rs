@@ -106,6 +106,8 @@ const WINDOW_BYTES: usize = 2 << 20;
 pub(super) const HELD_AT_ONCE: usize = 256;
 /// Locks that a partition also keeps in memory, which spares small commits a range scan.
 const COPIED_LOCKS_MAX: usize = 1024;
+/// Intents whose hashes a partition keeps in memory.
+const INTENT_HASHES_MAX: usize = 16_384;
 
 /// How coordinators split a write set, from feature level 8.
 #[must_use]
@@ -739,7 +741,9 @@ impl txn::Rows for Applying<'_> {
             return self.overlay.replace(&key, &intent);
         }
         *self.locked += 1;
-        self.intents.insert(xxh3_64(&key));
+        if self.intents.len() < bound!(INTENT_HASHES_MAX, 3) {
+            self.intents.insert(xxh3_64(&key));
+        }
         self.overlay.put(&held, &[clock], Before::Absent);
         self.overlay.put(&key, &[&intent], Before::Absent);
         Ok(())

@@ -62,7 +62,8 @@ pub struct Step {
 }
 
 impl Transcript {
-    /// Adds a statement that begins. `memory` is that of its parameters and its plan.
+    /// Adds a statement that begins. `memory` is that of large parameters and plans. `cached_plan_bytes` is that of a small plan, which
+    /// the transcript keeps alive after its cache has dropped it.
     pub fn on_statement(
         &mut self,
         result: u64,
@@ -70,7 +71,11 @@ impl Transcript {
         parameters: &Map,
         context: &Context,
         memory: [Option<Arc<Share>>; 2],
+        cached_plan_bytes: impl FnOnce() -> usize,
     ) {
+        if !self.is_abandoned && !self.steps.iter().any(|step| Arc::ptr_eq(&step.statement, statement)) {
+            self.statement_bytes += cached_plan_bytes();
+        }
         self.statement_bytes += memory.iter().flatten().map(|share| share.bytes()).sum::<usize>();
         let is_too_long = self.steps.len() >= STATEMENTS_MAX || self.statement_bytes > STATEMENT_BYTES_MAX;
         if self.is_abandoned || is_too_long && (!self.steps.is_empty() || statement.is_read_only()) {
@@ -133,6 +138,7 @@ impl Transcript {
     pub fn begin_replay(&self, transaction: &mut Transaction) -> &[Step] {
         transaction.write_set.keys = self.keys.clone();
         transaction.set_autocommit(true);
+        transaction.replays_statements = !self.is_sole_write();
         &self.steps
     }
 }

@@ -57,6 +57,8 @@ pub struct Transaction {
     access: Access,
     /// The server can repeat it, and its client sees nothing before the commit.
     is_autocommit: bool,
+    /// It repeats the statements of an explicit transaction, each of which must fail where it would have.
+    pub(crate) replays_statements: bool,
     statements: u32,
     /// A statement has observed the start timestamp itself, which no validation can vouch for at another one.
     has_observed_timestamp: bool,
@@ -81,6 +83,7 @@ impl Transaction {
             page_shift: 0,
             access: Access::Reading,
             is_autocommit: false,
+            replays_statements: false,
             statements: 0,
             has_observed_timestamp: false,
         }
@@ -154,6 +157,11 @@ impl Transaction {
 
     pub fn is_autocommit(&self) -> bool {
         self.is_autocommit
+    }
+
+    /// Whether a statement's errors count apart from the commit's.
+    pub fn has_separate_statements(&self) -> bool {
+        !self.is_autocommit || self.replays_statements
     }
 
     /// How many statements have begun.

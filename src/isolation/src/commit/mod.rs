@@ -94,6 +94,7 @@ impl Transaction {
             return Err(Failure { code: Error::CONSTRAINT, message }.into());
         }
         self.end_statement();
+        self.snapshot().pin().inspect(|pin| pin.drop_fork());
         if skips_unchanged_writes {
             Box::pin(self.drop_unchanged_writes()).await?;
         }

@@ -12,8 +12,7 @@ use crate::{
     write_set::{Changed, EdgePlace, WriteSet},
 };
 
-/// About the shared pages that one written entity copies, and what it adds to them.
-const COPIED_BYTES: usize = 8 << 10;
+/// About what one written entity adds to the pages.
 const ENTITY_BYTES: usize = 256;
 /// Entities that are applied between two checkpoints.
 const STEP_ENTITIES: usize = 128;
@@ -58,9 +57,7 @@ impl Fork {
                 )
             }
         };
-        let count = writes.nodes.len() + writes.edges.len();
-        fork.memory.release(usize::MAX);
-        if fork.memory.try_hold(base.bytes.min(count * COPIED_BYTES) + count * ENTITY_BYTES).is_err() {
+        if fork.charge(writes).is_none() {
             return Ok(None);
         }
         // Pages that the last statement has shared need not be copied again.
@@ -72,13 +69,21 @@ impl Fork {
         for apply in [Self::apply_node, Self::apply_edge] {
             for step in entities.chunks(STEP_ENTITIES) {
                 supervisor.check()?;
-                if step.iter().try_for_each(|entity| apply(&mut fork, writes, entity)).is_none() {
+                let applied = step.iter().try_for_each(|entity| apply(&mut fork, writes, entity));
+                if applied.and_then(|()| fork.charge(writes)).is_none() {
                     return Ok(None);
                 }
             }
         }
         fork.projection = Arc::new(fork.editor.snapshot());
         Ok(Some(fork))
+    }
+
+    /// Holds the memory of the pages that it does not share. `None`: that is not available.
+    fn charge(&mut self, writes: &WriteSet) -> Option<()> {
+        let (nodes, edges) = (writes.nodes.len(), writes.edges.len());
+        let bytes = self.editor.copied_bytes(nodes, edges) + (nodes + edges) * ENTITY_BYTES;
+        self.memory.try_hold(bytes.saturating_sub(self.memory.bytes())).ok()
     }
 
     fn apply_node(&mut self, writes: &WriteSet, identity: &Identity) -> Option<()> {

@@ -75,6 +75,12 @@ impl ProjectionPin {
         (state.is_writer, state.is_in_use) = (is_writer, false);
     }
 
+    /// Frees the fork: no statement follows.
+    pub(crate) fn drop_fork(&self) {
+        let fork = self.state().fork.take();
+        drop(fork);
+    }
+
     /// Applies the latest writes to the fork. Without one afterwards, statements take the write set as an overlay.
     pub(crate) fn update_fork(
         &self,

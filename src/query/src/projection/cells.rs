@@ -155,17 +155,21 @@ impl Cells {
 
     /// The bytes of the values, which an eviction frees.
     pub(super) fn value_bytes(&self) -> usize {
+        self.heap_bytes + self.vector_bytes()
+    }
+
+    /// The bytes that a copy takes. It shares texts, lists and maps.
+    pub(super) fn vector_bytes(&self) -> usize {
         fn bytes<T>(items: &[T]) -> usize {
             items.len().next_power_of_two() * size_of::<T>()
         }
-        self.heap_bytes
-            + match &self.data {
-                Data::Empty => 0,
-                Data::Integers(numbers) => bytes(numbers),
-                Data::Floats(numbers) => bytes(numbers),
-                Data::Texts(texts) => bytes(texts),
-                Data::Values(values) => bytes(values),
-            }
+        match &self.data {
+            Data::Empty => 0,
+            Data::Integers(numbers) => bytes(numbers),
+            Data::Floats(numbers) => bytes(numbers),
+            Data::Texts(texts) => bytes(texts),
+            Data::Values(values) => bytes(values),
+        }
     }
 
     pub(super) const fn overhead_bytes() -> usize {

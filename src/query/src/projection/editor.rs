@@ -12,6 +12,8 @@ use crate::value::{Node, NodeId, Relationship};
 const INDEXES_MAX: usize = 256;
 /// Bytes of a node's entry in the table of identities.
 const IDENTITY_BYTES: usize = 10;
+/// About the leaves that a change of one entity copies, of indexes or of adjacency lists.
+const COPIED_LEAF_BYTES: usize = 8 << 10;
 
 /// Builds and changes a [`Projection`]. Every change is idempotent.
 #[derive(Debug, Default)]
@@ -67,6 +69,17 @@ impl ProjectionEditor {
         let [nodes, relationships] =
             [&snapshot.nodes, &snapshot.relationships].map(|table| TableEditor::fork(table.clone()));
         Self { nodes, relationships, projection: snapshot.clone(), ..Self::default() }
+    }
+
+    /// About the bytes of the shared pages that a fork has copied, to change so many nodes and relationships.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copied_bytes(&self, nodes: usize, relationships: usize) -> usize {
+        let ProjectionBytes { columns, indexes, .. } = self.bytes();
+        let leaves = |entities: usize, bytes_max: usize| (entities * COPIED_LEAF_BYTES).min(bytes_max);
+        (self.nodes.copied_bytes + self.relationships.copied_bytes).min(columns)
+            + leaves(nodes + relationships, indexes + self.projection.by_identity.len() * IDENTITY_BYTES)
+            + leaves(relationships, self.projection.adjacency_bytes)
     }
 
     /// The current state. Later changes do not affect it.

@@ -27,6 +27,8 @@ pub(super) struct TableEditor {
     free_pages: Vec<u32>,
     /// Plans made before the latest changes may be poor, or may seek a column that lacks values.
     pub(super) invalidates_plans: bool,
+    /// The bytes of the column vectors that were copied because a snapshot shared them.
+    pub(super) copied_bytes: usize,
 }
 
 impl TableEditor {
@@ -231,6 +233,9 @@ impl TableEditor {
         });
         let figures = |cells: &Cells| (cells.stored_count(), cells.value_bytes());
         let before = figures(&columns[place].1);
+        if Arc::strong_count(&columns[place].1) > 1 {
+            self.copied_bytes += columns[place].1.vector_bytes() + Cells::overhead_bytes();
+        }
         edit(&mut columns[place].1);
         let mut after = figures(&columns[place].1);
         if columns[place].1.is_empty() {

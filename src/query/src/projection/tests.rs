@@ -171,3 +171,23 @@ fn a_projection_over_its_budget_leaves_its_largest_column_to_the_store() {
     assert!(after.index(&key).is_none() && !Arc::ptr_eq(before.epoch(), after.epoch()));
     assert!(!editor.shrink_to(editor.bytes().topology / 2));
 }
+
+#[test]
+fn a_fork_counts_the_columns_that_it_copies() {
+    let node = |number: u16| Node {
+        id: NodeId(std::array::from_fn(|at| number.to_le_bytes()[at % 2])),
+        labels: [].into(),
+        properties: (0..30).map(|name| (name.to_string().into(), Value::Integer(number.into()))).collect(),
+    };
+    let mut editor = ProjectionEditor::new();
+    (0..2560).for_each(|number| editor.put_node(&node(number)));
+    let (base, columns) = (editor.snapshot(), editor.bytes().columns);
+
+    let mut creating = ProjectionEditor::fork(&base);
+    (2560..2860).for_each(|number| creating.put_node(&node(number)));
+    assert!(creating.copied_bytes(300, 0) < columns / 10, "new nodes have pages of their own");
+
+    let mut deleting = ProjectionEditor::fork(&base);
+    (0..2560).step_by(256).for_each(|number| deleting.remove_node(node(number).id));
+    assert!(deleting.copied_bytes(10, 0) > columns * 9 / 10, "a node of each page has all columns");
+}

@@ -46,9 +46,14 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
         sleep(STALL_TIMEOUT).await;
         let Some(transactions) = transactions.upgrade() else { return };
         let now = transactions.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
+        // Below feature level 10 the leader may be a release that does not know of retiring keys.
+        let is_responsible = |catalogue: &Catalogue| {
+            transactions.router.routing.leads(GroupId::META)
+                || !catalogue.retiring.is_empty() && !transactions.router.has_commit_ids()
+        };
         if let Some(catalogue) = &now
             && now == before
-            && transactions.router.routing.leads(GroupId::META)
+            && is_responsible(catalogue)
         {
             let done = match catalogue.rules.iter().find(|rule| !rule.is_ready) {
                 Some(rule) => transactions.establish(rule).await,

@@ -303,7 +303,7 @@ impl Graph for Transaction {
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
         let defers_uniqueness = self.activity.client.defers_uniqueness;
-        if self.core.is_autocommit()
+        if !self.core.has_separate_statements()
             || defers_uniqueness.or_cluster(|| self.manager.settings().defers_uniqueness())
         {
             return Ok(());

@@ -181,7 +181,7 @@ pub(crate) fn reserve_plan(activity: &Arc<Activity>, text: &str) -> Result<Optio
 }
 
 /// An estimate of the memory for a text's tokens, syntax tree and plans.
-fn plan_bytes(text: &str) -> usize {
+pub(super) fn plan_bytes(text: &str) -> usize {
     let is_word = |c: char| c.is_ascii_alphanumeric() || !c.is_ascii();
     let (mut rest, mut tokens) = (text, 0);
     while let Some(first) = rest.chars().next() {

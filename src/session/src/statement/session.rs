@@ -13,6 +13,7 @@ use kotoba_rpc::{error::CONFLICT, types::Freshness};
 use super::{
     autocommit::{context, reserve_parameters},
     options::BeginOptions,
+    planning::plan_bytes,
     results::{Batch, Buffer, Rows, Stream},
 };
 use crate::{
@@ -138,6 +139,7 @@ impl Session {
                 &parameters,
                 &context,
                 [memory.map(Arc::new), plan_memory.clone()],
+                || if plan_memory.is_none() { plan_bytes(text) } else { 0 },
             );
             transaction.begin_statement(&statement).await?;
             let buffer =

@@ -24,8 +24,8 @@ pub(super) struct QuorumCheck {
     round_due: Option<Instant>,
     /// A heartbeat round takes the quickest majority, so voters are polled only while they answer at once.
     polls_from: Option<Instant>,
-    /// The first voter to poll. It changes when a poll fails.
-    first: usize,
+    /// The polls that have failed. After each, polls begin with another voter.
+    failures: usize,
 }
 
 impl QuorumCheck {
@@ -35,7 +35,7 @@ impl QuorumCheck {
         router: &Router,
         requests: &[Option<TermReport>],
     ) -> Option<Index> {
-        let (handle, began) = (&router.handle, Instant::now());
+        let (handle, began, failures) = (&router.handle, Instant::now(), self.failures);
         if router.has_commit_ids()
             && self.round_due > Some(began)
             && let Some(commit) = self.confirm_by_terms(router, requests).await
@@ -47,7 +47,7 @@ impl QuorumCheck {
         }
         let index = handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied).await.ok()?;
         self.round_due = Some(Instant::now() + ROUND_INTERVAL);
-        if began.elapsed() >= NEAR {
+        if began.elapsed() >= NEAR || self.failures > failures {
             self.polls_from = self.round_due;
         }
         Some(index)
@@ -55,7 +55,7 @@ impl QuorumCheck {
 
     async fn confirm_by_terms(&mut self, router: &Router, requests: &[Option<TermReport>]) -> Option<Index> {
         let (leadership, peers) = router.handle.ask_fence(FenceCommand::Leadership).await?;
-        let polled = leadership.to_poll(requests, self.first);
+        let polled = leadership.to_poll(requests, self.failures);
         if !polled.is_empty() && self.polls_from > Some(Instant::now()) {
             return None;
         }
@@ -64,7 +64,7 @@ impl QuorumCheck {
         let report = |reply| if let Ok(Some(Reply::Term(report))) = reply { report } else { None };
         let is_confirmed =
             leadership.is_confirmed(requests, &Vec::from_iter(replies.into_iter().filter_map(report)));
-        self.first += usize::from(!is_confirmed);
+        self.failures += usize::from(!is_confirmed);
         is_confirmed.then_some(leadership.commit)
     }
 }

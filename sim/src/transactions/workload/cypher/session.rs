@@ -128,7 +128,14 @@ impl<'a> Session<'a> {
             mailbox.drive(client, execute(&statement, &mut *transaction, &query.parameters)).await,
         )?;
         transaction.end_statement();
-        transcript.on_statement(result, &statement, &query.parameters, &Context::default(), [None, None]);
+        transcript.on_statement(
+            result,
+            &statement,
+            &query.parameters,
+            &Context::default(),
+            [None, None],
+            || 0,
+        );
         transcript.on_rows(result, &rows, true);
         transcript.on_summary(result, &summary);
         let output = Output::of(&rows, &summary);
