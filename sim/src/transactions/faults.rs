@@ -1,7 +1,9 @@
 //! Faults, injected at random times and at the steps of reads and commits.
 
+use kotoba_db_cluster::txn::Attempt;
+
 use super::{
-    cluster::{Proposal, REPLICAS},
+    cluster::{Partition, Proposal, REPLICAS},
     executor::Sim,
     profile::Topology,
     world::World,
@@ -10,6 +12,8 @@ use crate::{choice::Topic, situations::Situation, trace::Kind};
 
 /// Lengths of outages and pauses. The last exceeds every lock timeout and the shortest request timeout.
 const DURATIONS: [u64; 5] = [40, 100, 200, 400, 1_600];
+/// How long a task is held at most.
+const HOLD_STEPS_MAX: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -79,16 +83,54 @@ pub(super) async fn stall(sim: &Sim) {
     }
 }
 
-/// May depose the leader at which a reader has met an intent, and pause the reader while others resolve that.
-pub(super) async fn isolate_reader(sim: &Sim, partition: usize) {
+/// May hold a task until something has happened, which lines up races that a pause of random length rarely meets.
+pub(super) async fn hold(sim: &Sim, permille: u32, has_happened: impl Fn(&mut World) -> bool) {
+    if sim.with(|world| world.has_faults() && world.choices.chance(Topic::Tardy, 60, permille)) {
+        wait_for(sim, has_happened).await;
+    }
+}
+
+/// May hold a task until another transaction has committed.
+pub(super) async fn hold_until_commit(sim: &Sim, permille: u32) {
+    let before = sim.with(|world| world.history.commits());
+    hold(sim, permille, |world| world.history.commits() > before).await;
+}
+
+async fn wait_for(sim: &Sim, has_happened: impl Fn(&mut World) -> bool) {
+    let until = sim.now() + HOLD_STEPS_MAX;
+    while !sim.with(|world| world.time > until || !world.has_faults() || has_happened(world)) {
+        sim.sleep(30).await;
+    }
+}
+
+/// May cut a reader off with the leader at which it has met an intent, until the others have resolved that.
+pub(super) async fn isolate_reader(sim: &Sim, partition: usize, holder: Attempt) {
     let is_isolated = sim.with(|world| {
-        let is_due =
-            world.has_faults() && world.choices.chance(Topic::Aim, 60, world.profile.isolated_readers);
+        let is_due = world.has_faults()
+            && world.time > world.partitions[partition].stale_route_until + HOLD_STEPS_MAX / 4
+            && !world.has_isolated_reader
+            && world.choices.chance(Topic::Aim, 60, world.profile.isolated_readers);
         let successor = (world.partitions[partition].leader.replica + 1) % REPLICAS;
         is_due.then(|| elect(world, partition, successor, 0)).is_some()
     });
-    if is_isolated {
-        sim.sleep(600).await;
+    if !is_isolated {
+        return;
+    }
+    sim.with(|world| world.has_isolated_reader = true);
+    // A task of its own, because the reader may give up.
+    let healed = sim.spawn(|sim| async move {
+        let is_resolved = |partition: &Partition| {
+            let (records, holders) = partition.leftovers();
+            records.iter().all(|(of, _)| *of != holder) && holders.iter().all(|other| other.attempt != holder)
+        };
+        wait_for(&sim, |world| world.partitions.iter().all(is_resolved)).await;
+        sim.with(|world| {
+            world.has_isolated_reader = false;
+            world.partitions[partition].stale_route_until = world.time + 400;
+        });
+    });
+    while healed.get().is_none() {
+        sim.sleep(30).await;
     }
 }
 

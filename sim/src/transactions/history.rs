@@ -187,6 +187,13 @@ impl Operation {
 }
 
 impl History {
+    /// How many transactions have committed.
+    pub(crate) fn commits(&self) -> usize {
+        let has_committed =
+            |operation: &&Operation| operation.kind == Kind::Transaction && operation.position.is_some();
+        self.operations.iter().filter(has_committed).count()
+    }
+
     pub(crate) fn begin(&mut self, kind: Kind, client: u32, begun: u64) -> OperationId {
         self.operations.push(Operation {
             kind,

@@ -101,7 +101,7 @@ impl Profile {
             singles: choices.one_of(topic, 13, &[150, 350, 650]),
             random_faults: choices.one_of(topic, 14, &[0, 100, 400]),
             aimed_faults: choices.one_of(topic, 15, &[0, 15, 60]),
-            isolated_readers: if choices.chance(topic, 62, 120) { 400 } else { 0 },
+            isolated_readers: if choices.chance(topic, 62, 200) { 400 } else { 0 },
             coordinator_crashes: choices.one_of(topic, 16, &[0, 20, 80]),
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),

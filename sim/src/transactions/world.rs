@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(crate) in_flight: usize,
     /// A stalled operation wants an idle client to race with it.
     pub(crate) wants_rival: bool,
+    /// A reader is cut off with a deposed leader.
+    pub(crate) has_isolated_reader: bool,
     /// The append counters of the node that commits without locks.
     pub(crate) append_counts: AppendCounts,
     /// The partition that another node leads, whose appends are not counted.
@@ -75,6 +77,7 @@ impl World {
             deferred: Vec::new(),
             in_flight: 0,
             wants_rival: false,
+            has_isolated_reader: false,
             append_counts: AppendCounts::default(),
             remote: None,
             has_change_rows: profile.upgrade.is_none(),

@@ -9,7 +9,8 @@
 //! | `access`, `graph` | the access paths, and the query engine's view of them |
 //! | `projection` | snapshots of the projection, and a writer's fork of one |
 //! | `reader` | repeats read requests until no lock blocks them |
-//! | `constraints`, `commit` | checks and encodes the write set |
+//! | `constraints` | the schema catalogue, its online changes, and the check of a write set |
+//! | `commit` | encodes the write set |
 //! | `footprint` | what advisory locks are taken on |
 //! | `replay` | runs the statements again after a conflict |
 //! | `values`, `memory` | converts blocks to values, and charges those |

@@ -83,6 +83,8 @@ pub(crate) struct Partition {
     pub(crate) leader: Leader,
     /// The previous leader, which may still believe that it leads.
     pub(crate) deposed: Option<Leader>,
+    /// Until when readers ask that one first.
+    pub(crate) stale_route_until: u64,
     pub(crate) last_read: Option<ReadRequest>,
     pub(crate) unavailable_until: u64,
     pub(crate) apply_paused_until: u64,
@@ -109,6 +111,7 @@ impl Partition {
             replicas: std::array::from_fn(|_| Replica::new(group, level)),
             leader: Leader::new(1, 0, Index::ZERO),
             deposed: None,
+            stale_route_until: 0,
             last_read: None,
             unavailable_until: 0,
             apply_paused_until: 0,

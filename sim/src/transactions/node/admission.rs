@@ -11,7 +11,8 @@ use crate::{
 pub(super) async fn admit(sim: &Sim, partition: usize, window: LeaderWindow) -> usize {
     let timestamp = window.through;
     let vouched = sim.with(|world| {
-        let is_route_stale = world.fault(Topic::Stale, 300);
+        let is_route_stale =
+            world.fault(Topic::Stale, 300) || world.time < world.partitions[partition].stale_route_until;
         let state = &mut world.partitions[partition];
         let leader = state.deposed.as_mut().filter(|_| is_route_stale).unwrap_or(&mut state.leader);
         if !leader.takes_readers() {

@@ -49,9 +49,8 @@ async fn round(sim: &Sim, since: &mut Timestamp) -> Option<FencedSnapshot> {
     let fence = Fence::at(Index(last as u64), Index(committed as u64), &voters)?;
     let window = timestamps::allocate(sim).await;
     // A commit between the timestamp and the fence.
-    if sim.with(|world| world.has_faults() && world.choices.chance(Topic::Tardy, 60, 100)) {
-        sim.sleep(1_500).await;
-    }
+    let commits = sim.with(|world| world.history.commits());
+    faults::hold(sim, 300, |world| world.history.commits() > commits && world.in_flight == 0).await;
     let previous = std::mem::replace(since, window.through);
     let mut round = RoundAdmission { admitted: GroupMap::default(), changed: Vec::new(), is_fenced: true };
     for partition in 0..sim.with(|world| world.partitions.len()) {

@@ -167,7 +167,7 @@ impl Network<'_> {
         if !page.met.is_empty() {
             sim.with(|world| world.situations.count(Situation::LockedRowRead));
             if options.replicas == Replicas::Any {
-                faults::isolate_reader(sim, partition).await;
+                faults::isolate_reader(sim, partition, page.met[0].attempt).await;
             }
         }
         Ok((admitted, page))

@@ -40,12 +40,11 @@ pub(super) async fn run(sim: Sim, partition: usize) {
 /// Any replica that has applied the log up to `index`. A follower applies only on demand, so it is as stale as allowed.
 pub(super) fn replica_at(world: &mut World, partition: usize, index: usize) -> &Replica {
     let leader = &world.partitions[partition].leader;
-    let is_follower = leader.applied < index
-        || match world.profile.isolated_readers {
-            0 => world.choices.chance(Topic::ReadMode, 0, 300),
-            // The deposed leader is cut off, and serves only the readers that it has admitted.
-            _ => index < leader.first,
-        };
+    let is_follower = match world.profile.isolated_readers {
+        0 => leader.applied < index || world.choices.chance(Topic::ReadMode, 0, 300),
+        // The deposed leader is cut off, and serves only the readers that it has admitted.
+        _ => index < leader.first,
+    };
     let replica = (leader.replica + usize::from(is_follower)) % REPLICAS;
     let verdict = apply(world, partition, replica, index);
     world.require(verdict);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use kotoba_db_cluster::{
     graph::{
         Cid,
@@ -95,22 +96,16 @@ async fn publish(client: &Client) {
             world.catalogue.constraints.iter().map(|rule| (rule.label.to_owned(), rule.property.to_owned()));
         ConstraintSet { version: world.catalogue.version, watched: watched.collect() }
     });
-    define(client, &guard).await;
-}
-
-pub(super) async fn define(client: &Client, guard: &ConstraintSet) {
     for partition in client.partitions() {
-        let proposal = Proposal {
-            partition,
-            payload: guard.entry(),
-            reach: WriteScope::All,
-            purpose: Purpose::Other,
-            name: "Define",
-        };
-        while let Outcome::Met(_) = propose::outcome(&client.sim, &proposal).await {
+        while let Outcome::Met(_) = propose::outcome(&client.sim, &definition(partition, guard.entry())).await
+        {
             client.sim.sleep(150).await;
         }
     }
+}
+
+pub(super) fn definition(partition: usize, payload: Bytes) -> Proposal {
+    Proposal { partition, payload, reach: WriteScope::All, purpose: Purpose::Other, name: "Define" }
 }
 
 fn lookup(Constraint { label, property }: Constraint, value: Option<Scalar>) -> ReadOp {

@@ -76,7 +76,7 @@ async fn admit_above_audit(client: &Client) {
     reader.close();
 }
 
-/// Two readers fence the graph between rare writes, under faults again.
+/// One or two readers fence the graph between rare writes, under faults again.
 async fn write_rarely(client: &Client) {
     let sim = &client.sim;
     admit_above_audit(client).await;
@@ -87,7 +87,7 @@ async fn write_rarely(client: &Client) {
         world.profile.singles
     });
     sim.spawn(faults::run);
-    let readers = [(); 2].map(|()| sim.spawn(fence::read_repeatedly));
+    let readers = Vec::from_iter((0..client.one_of(&[2, 1])).map(|_| sim.spawn(fence::read_repeatedly)));
     for _ in 0..4 {
         client.next_turn();
         sim.sleep(client.one_of(&[300, 1_000, 2_000])).await;

@@ -855,4 +855,12 @@ mutants! {
         "a request to a deposed oracle";
     M419 Transactions Safety "a replica takes the intents that it has written since its start for all",
         "a restart while a row is locked";
+    M420 Node Safety "a new constraint is validated before the partitions have logged it",
+        "a duplicate that was checked before the constraint, and commits after the scan";
+    M421 Node Safety "a unique key is no longer enforced before the partitions have logged that it retires",
+        "a duplicate before a commit that has relied on the key";
+    M422 Node Safety "a unique key is no longer enforced before the partitions have admitted a fresh timestamp",
+        "a duplicate below the snapshot of a seek that has relied on the key";
+    M423 Node Safety "a seek relies on a unique key that is not validated yet",
+        "duplicates while a constraint is being created";
 }

@@ -222,14 +222,14 @@ impl Transaction {
 
     /// Reads all entities that a constraint covers. If their values do not fit in memory, makes several passes, each for a part of the
     /// hashes.
-    pub async fn first_breach(
+    pub async fn first_violation(
         &mut self,
         kind: EntityKind,
         constraint: &Index,
     ) -> Result<Option<ClusterError>, ClusterError> {
         let mut passes = vec![(1, 0)];
         while let Some((modulus, remainder)) = passes.pop() {
-            match self.first_breach_among(kind, constraint, &|hash| hash % modulus == remainder).await {
+            match self.first_violation_among(kind, constraint, &|hash| hash % modulus == remainder).await {
                 Ok(None) => {}
                 Err(error) if error.code() == ErrorCode::TooLarge && modulus < PASSES_MAX => {
                     passes.extend((0..4).map(|part| (4 * modulus, remainder + part * modulus)));
@@ -240,7 +240,7 @@ impl Transaction {
         Ok(None)
     }
 
-    async fn first_breach_among(
+    async fn first_violation_among(
         &mut self,
         kind: EntityKind,
         constraint: &Index,

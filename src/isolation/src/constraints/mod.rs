@@ -1,6 +1,9 @@
-//! Constraints as transactions see them.
+//! The schema: its catalogue, how that changes, and constraints as transactions see them.
 
+pub mod catalogue;
+pub mod change;
 mod check;
+pub mod schema_history;
 pub mod violation;
 
 use kotoba_query::{EntityKind, Index, IndexKey};

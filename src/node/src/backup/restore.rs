@@ -14,9 +14,10 @@ use kotoba_graph::{
     history::Retention,
     snapshot::{self, ImportError},
 };
+use kotoba_isolation::constraints::catalogue::Catalogue;
 use kotoba_rpc::{
     error::ClusterError,
-    types::{catalogue::Catalogue, config::Tuning, settings::ClusterSettings},
+    types::{config::Tuning, settings::ClusterSettings},
 };
 use kotoba_runtime::fs::File;
 #[cfg(not(madsim))]

@@ -1,7 +1,5 @@
 //! What applications say and are told: settings, questions, answers.
 
-#[doc(hidden)]
-pub mod catalogue;
 pub mod cluster;
 pub mod config;
 mod freshness;
@@ -11,7 +9,6 @@ mod read_level;
 mod receipt;
 pub mod resources;
 mod role;
-pub mod schema_history;
 pub mod settings;
 mod table;
 

@@ -14,6 +14,7 @@ use kotoba_graph::{
     transaction::{RowKey, Write, staging},
 };
 use kotoba_isolation::{
+    constraints::catalogue::Catalogue,
     constraints::violation::{Subject, unique},
     errors::conflict,
     values,
@@ -21,7 +22,6 @@ use kotoba_isolation::{
 use kotoba_node::routing::hooks::{Reply, TransactionHook};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::catalogue::Catalogue,
     wire::errors,
 };
 use tokio::sync::mpsc;

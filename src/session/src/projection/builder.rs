@@ -20,6 +20,7 @@ use kotoba_graph::{
 use kotoba_isolation::{
     Environment,
     access::numeric_ids::allocated_ids,
+    constraints::catalogue::Rule,
     projection::{ProjectionSink, ProjectionSnapshot, RoundAdmission},
     reader::{Blocks, PartitionRead, View, partition_of},
 };
@@ -27,7 +28,6 @@ use kotoba_node::handle::fence::FenceCommand;
 use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::catalogue::Rule,
     wire::errors,
 };
 use kotoba_runtime::left;

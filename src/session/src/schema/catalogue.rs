@@ -1,17 +1,11 @@
-//! Creates and drops indexes and constraints while the cluster takes writes.
-//!
-//! A constraint enters the catalogue, and from then on coordinators check it. Then every partition logs it, and rejects unchecked
-//! writes. When all earlier intents are resolved, one snapshot scan shows whether it holds. Each step is idempotent, so the meta
-//! group's leader resumes where a coordinator has died.
-//!
-//! A unique key is dropped in two steps, because seeks rely on it. It first retires: every partition logs that and so refuses the
-//! transactions that have relied on it, and then admits a fresh timestamp. Only then may duplicates be written, above all those snapshots.
+//! Schema commands. It drives [the online change of constraints](change), which the meta group's leader resumes if its coordinator dies.
 
 use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
@@ -19,25 +13,28 @@ use kotoba_consensus::{
     raft::GroupId,
 };
 use kotoba_graph::mvcc::ReadOp;
-use kotoba_isolation::errors::failure;
-use kotoba_node::probe::Step;
-use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
-use kotoba_rpc::{
-    error::{ClusterError, ErrorCode},
-    types::{
+use kotoba_isolation::{
+    constraints::{
         catalogue::{Catalogue, Rule},
+        change::{self, SchemaEnvironment},
         schema_history::SchemaHistory,
     },
+    errors::failure,
 };
+use kotoba_node::probe::Step;
+use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, WriteScope};
 use tokio::time::sleep;
 
-use crate::{PAUSE, TransactionManager};
+use crate::TransactionManager;
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions that are told of a change at a time.
 const AT_ONCE: usize = 64;
+/// The pause while a partition has intents that are older than a change.
+const INTENT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Resumes stalled schema changes, as long as the node runs.
 pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
@@ -54,14 +51,9 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
         if let Some(catalogue) = &now
             && now == before
             && is_responsible(catalogue)
+            && let Err(error) = change::resume(&SchemaDriver(&transactions), catalogue).await
         {
-            let done = match catalogue.rules.iter().find(|rule| !rule.is_ready) {
-                Some(rule) => transactions.establish(rule).await,
-                None => transactions.spread().await,
-            };
-            if let Err(error) = done {
-                kotoba_runtime::warn!("a change of constraints was not completed: {}", error.what());
-            }
+            kotoba_runtime::warn!("a change of constraints was not completed: {}", error.what());
         }
         before = now;
     }
@@ -97,8 +89,8 @@ impl TransactionManager {
                 && change.is_needed(&[rule.compared_for(kind)]) != Ok(true)
         };
         let done = match catalogue.rules.iter().filter(is_meant).find(|rule| !rule.is_ready) {
-            Some(rule) => self.establish(rule).await,
-            None => self.spread().await,
+            Some(rule) => change::validate(&SchemaDriver(self), rule).await,
+            None => change::publish(&SchemaDriver(self)).await,
         };
         done.map(|()| is_changed).map_err(|error| match error.code() {
             ErrorCode::Constraint => Failure {
@@ -184,69 +176,52 @@ impl TransactionManager {
         Step::CatalogueChange.run(GroupId::META, changing).await?;
         Ok(now)
     }
+}
 
-    /// Makes a constraint of the catalogue ready, or removes it.
-    async fn establish(self: &Arc<Self>, rule: &Rule) -> Result<(), ClusterError> {
-        self.spread().await?;
-        let mut snapshot = self.begin().await?;
-        snapshot.core.only_reads();
-        let broken = snapshot.core.first_breach(rule.kind(), &rule.index()).await?;
-        let deciding = self.change_catalogue(|catalogue| match broken {
-            Some(_) => catalogue.remove(|known| known == rule),
-            None => catalogue
-                .rules
-                .iter_mut()
-                .filter(|known| *known == rule)
-                .for_each(|known| known.is_ready = true),
+struct SchemaDriver<'a>(&'a Arc<TransactionManager>);
+
+impl SchemaEnvironment for SchemaDriver<'_> {
+    fn catalogue(&self) -> Result<Catalogue, ClusterError> {
+        self.0.catalogue()
+    }
+
+    async fn change_catalogue(
+        &self,
+        change: impl FnMut(&mut Catalogue) + Send,
+    ) -> Result<Catalogue, ClusterError> {
+        self.0.change_catalogue(change).await
+    }
+
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.0.router.partitions().collect()
+    }
+
+    async fn define(&self, partitions: &[PartitionId], entry: &Bytes) -> Result<Vec<Outcome>, ClusterError> {
+        let defining = stream::iter(partitions.to_vec()).map(|partition| {
+            let until = self.0.router.deadline();
+            let proposing = self.0.proposer.propose(partition, entry.clone(), WriteScope::All, until);
+            Step::ConstraintDefinition.run(partition.group(), proposing)
         });
-        // Another node may have decided first, on another snapshot.
-        if deciding.await?.rules.iter().any(|known| known.since == rule.since) {
-            return Ok(());
-        }
-        self.spread().await?;
-        let dropped = || {
-            ClusterError::new(
-                ErrorCode::Constraint,
-                format!("constraint {}: it was removed meanwhile", rule.name),
-            )
-        };
-        Err(broken.unwrap_or_else(dropped))
+        defining.buffered(bound!(AT_ONCE)).try_collect().await
     }
 
-    /// Puts the catalogue into force, and completes the drops of unique keys.
-    async fn spread(self: &Arc<Self>) -> Result<(), ClusterError> {
-        let catalogue = self.catalogue()?;
-        self.define_everywhere(&catalogue).await?;
-        if catalogue.retiring.is_empty() {
-            return Ok(());
+    async fn pause(&self, retries: u32) -> Result<(), ClusterError> {
+        if INTENT_PAUSE * retries >= self.0.router.deadline {
+            let what = "a transaction that began before the change still holds locks";
+            return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
-        let mut reader = Box::pin(self.begin()).await?.core;
-        reader.ask(reader.everywhere(ReadOp::Nodes(Vec::new()))).await?;
-        self.define_everywhere(&self.change_catalogue(|now| now.retire(&catalogue.retiring)).await?).await
-    }
-
-    /// Tells all partitions of the constraints, and waits for transactions that knew nothing of them.
-    async fn define_everywhere(&self, catalogue: &Catalogue) -> Result<(), ClusterError> {
-        if catalogue.spread == catalogue.version {
-            return Ok(());
-        }
-        let entry = catalogue.guard().entry();
-        let partitions: Vec<PartitionId> = self.router.partitions().collect();
-        let telling = stream::iter(partitions).map(|partition| {
-            Step::ConstraintDefinition.run(partition.group(), self.define(partition, entry.clone()))
-        });
-        telling.buffer_unordered(bound!(AT_ONCE)).try_collect::<()>().await?;
-        self.change_catalogue(|now| now.spread = now.spread.max(catalogue.version)).await.map(drop)
-    }
-
-    async fn define(&self, partition: PartitionId, entry: bytes::Bytes) -> Result<(), ClusterError> {
-        let until = self.router.deadline();
-        while let Outcome::Met(_) =
-            self.proposer.propose(partition, entry.clone(), WriteScope::All, until).await?
-            && !mutant!(M269)
-        {
-            sleep(PAUSE * 10).await;
-        }
+        sleep(INTENT_PAUSE).await;
         Ok(())
+    }
+
+    async fn admit_everywhere(&self) -> Result<(), ClusterError> {
+        let mut reader = Box::pin(self.0.begin()).await?.core;
+        reader.ask(reader.everywhere(ReadOp::Nodes(Vec::new()))).await.map(drop)
+    }
+
+    async fn first_violation(&self, rule: &Rule) -> Result<Option<ClusterError>, ClusterError> {
+        let mut snapshot = self.0.begin().await?;
+        snapshot.core.only_reads();
+        snapshot.core.first_violation(rule.kind(), &rule.index()).await
     }
 }

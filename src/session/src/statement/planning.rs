@@ -19,7 +19,7 @@ use kotoba_isolation::{
 use kotoba_query::{Counted, EntityKind, Error, Index, Monitor as _, Share, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    types::{Role, catalogue::Rule},
+    types::Role,
 };
 use tokio::time::Instant;
 
@@ -119,16 +119,7 @@ impl TransactionManager {
             return Ok(Arc::clone(schema));
         }
         let catalogue = self.catalogue()?;
-        let constraints = Arc::new(Constraints {
-            version: catalogue.version,
-            enforced: catalogue.constraints().map(|rule| (rule.kind(), rule.index())).collect(),
-            unique_keys: catalogue
-                .rules
-                .iter()
-                .filter(|rule| rule.is_unique_key())
-                .filter_map(Rule::sorted_index)
-                .collect(),
-        });
+        let constraints = Arc::new(catalogue.in_force());
         let schema = DecodedSchema { version, indexes: catalogue.indexes(EntityKind::Node), constraints };
         Ok(Arc::clone(self.kept().schema.insert(Arc::new(schema))))
     }

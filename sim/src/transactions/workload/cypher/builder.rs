@@ -19,7 +19,7 @@ use crate::transactions::{
     node::reader::request,
 };
 
-pub(super) fn index_key(kind: EntityKind, tag: &str, property: &str) -> IndexKey {
+fn index_key(kind: EntityKind, tag: &str, property: &str) -> IndexKey {
     IndexKey { kind, tag: Some(tag.into()), properties: vec![property.into()] }
 }
 

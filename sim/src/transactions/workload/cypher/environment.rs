@@ -21,7 +21,7 @@ use kotoba_error::ClusterError;
 use kotoba_isolation::{
     Environment, ProjectionWait, ReadSnapshot,
     access::search::IndexContents,
-    constraints::Constraints,
+    constraints::{Constraints, catalogue::Catalogue},
     projection::{ProjectionPin, ProjectionSnapshot},
     reader::{Blocks, PartitionRead, View},
 };
@@ -41,6 +41,7 @@ pub(super) struct SharedNode {
 
 #[derive(Debug, Default)]
 pub(super) struct NodeState {
+    pub(super) catalogue: Catalogue,
     pub(super) constraints: Arc<Constraints>,
     pub(super) projection: Option<Arc<ProjectionSnapshot>>,
     pub(super) index: Option<IndexContents>,

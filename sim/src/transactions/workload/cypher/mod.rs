@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `statements` | draws statements that are likely to meet |
 //! | `session` | runs a transaction as a node does: with restarts and replays |
+//! | `schema` | creates and drops a unique key |
 //! | `environment` | what the transaction asks for, as requests that its client's task serves |
 //! | `builder`, `index` | advance the projection and the search indexes |
 //! | `reference` | replays all transactions serially, on a graph without versions or indexes |
@@ -12,23 +13,24 @@ mod builder;
 mod environment;
 mod index;
 mod reference;
+mod schema;
 mod session;
 mod statements;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     rc::Rc,
     sync::Arc,
 };
 
-use kotoba_db_cluster::graph::{guard::ConstraintSet, mvcc::ReadOp};
-use kotoba_isolation::constraints::Constraints;
-use kotoba_query::{EntityKind, Index, Statement};
+use kotoba_db_cluster::txn::Timestamp;
+use kotoba_query::Statement;
 
 use self::{
     environment::SharedNode,
     reference::Record,
+    schema::SchemaClient,
     statements::{KEYED_NODES, Query, Theme},
 };
 use super::{client::Client, constraints, settle, single};
@@ -39,10 +41,7 @@ use crate::{
         executor::Sim,
         faults,
         history::{Action, OperationId},
-        node::{
-            reader::{self, Snapshot},
-            timestamps, upgrade,
-        },
+        node::upgrade,
         world::World,
     },
 };
@@ -58,6 +57,8 @@ struct Run {
     /// Parsed statements keep their plans.
     statements: RefCell<BTreeMap<&'static str, Arc<Statement>>>,
     records: RefCell<BTreeMap<OperationId, Record>>,
+    /// The snapshots that have the unique key.
+    keyed_snapshots: RefCell<BTreeSet<Timestamp>>,
     last_id: Cell<i64>,
 }
 
@@ -71,6 +72,7 @@ pub(crate) async fn run(sim: Sim) {
         skips_unchanged_writes: operator.chance(500),
         statements: RefCell::default(),
         records: RefCell::default(),
+        keyed_snapshots: RefCell::default(),
         last_id: Cell::new(KEYED_NODES.into()),
     });
     sim.spawn(|sim| builder::run(Client::new(&sim, profile.clients + 1), run.node.clone()));
@@ -82,8 +84,8 @@ pub(crate) async fn run(sim: Sim) {
         (0..profile.clients).map(|id| sim.spawn(|sim| work(Client::new(&sim, id), Rc::clone(&run)))),
     );
     if theme.has_unique_key && operator.chance(600) {
-        tasks
-            .push(sim.spawn(|sim| drop_unique_key(Client::new(&sim, profile.clients + 2), run.node.clone())));
+        let client = Client::new(&sim, profile.clients + 2);
+        tasks.push(sim.spawn(|_| schema::change_repeatedly(client, Rc::clone(&run))));
     }
     while tasks.iter().any(|task| task.get().is_none()) {
         sim.sleep(100).await;
@@ -95,8 +97,10 @@ pub(crate) async fn run(sim: Sim) {
         [statements::DUMP[0], statements::DUMP[1], operator.one_of(theme.reads), statements::UNRELATED_WRITE];
     let has_committed =
         session::transact(&operator, &run, &audit.map(|text| run.query(&operator, text))).await;
+    let schema = SchemaClient { client: &operator, run: &run }.audit().await;
     sim.with(|world| {
-        let verdict = reference::check(&world.history, &run.records.borrow());
+        world.require(schema);
+        let verdict = reference::check(&world.history, &run.records.borrow(), run.keyed_snapshots.take());
         world.require(verdict);
         // Aborting everything would pass that check.
         world.require(
@@ -108,8 +112,8 @@ pub(crate) async fn run(sim: Sim) {
 }
 
 async fn load(client: &Client, run: &Run) {
-    if run.theme.has_unique_key {
-        set_constraints(client, &run.node, true, true).await;
+    if run.theme.has_unique_key && client.chance(700) {
+        SchemaClient { client, run }.toggle_key().await;
     }
     for id in 0..KEYED_NODES {
         write_single(client, run, id, true).await;
@@ -155,35 +159,4 @@ async fn write_single(client: &Client, run: &Run, id: u8, creates: bool) {
         Record { steps: vec![(Query::of_single_write(id, creates), None)], ..Record::default() },
     );
     single::execute(client, node, if creates { Action::Create(origin) } else { Action::Delete }).await;
-}
-
-/// Takes the steps of `session/schema`.
-async fn drop_unique_key(client: Client, node: SharedNode) {
-    client.sim.sleep(client.below(3_000) as u64).await;
-    set_constraints(&client, &node, true, false).await;
-    let mut fresh =
-        Snapshot::new(&client.sim, &client.session, timestamps::allocate(&client.sim).await, None);
-    for partition in client.partitions() {
-        fresh.page(partition, &reader::request(ReadOp::Nodes(Vec::new()), fresh.timestamp())).await;
-    }
-    set_constraints(&client, &node, false, false).await;
-}
-
-async fn set_constraints(client: &Client, node: &SharedNode, is_enforced: bool, is_reliable: bool) {
-    let key = builder::index_key(EntityKind::Node, "A", "u");
-    let index = Index {
-        name: "u".into(),
-        label: "A".into(),
-        properties: key.properties.clone(),
-        is_unique: true,
-        is_required: false,
-        progress: 1.0,
-    };
-    let version = node.state().constraints.version + 1;
-    node.state().constraints = Arc::new(Constraints {
-        version,
-        enforced: Vec::from_iter(is_enforced.then_some((EntityKind::Node, index))),
-        unique_keys: Vec::from_iter(is_reliable.then_some(key)),
-    });
-    constraints::define(client, &ConstraintSet { version, watched: Vec::new() }).await;
 }

@@ -7,9 +7,10 @@ use std::{
     task::{self, Poll, Waker},
 };
 
+use kotoba_db_cluster::txn::Timestamp;
 use kotoba_query::{Context, Counters, Error, Graph, Map, MemoryGraph, Statement, Summary, Value};
 
-use super::statements::{DUMP, Query};
+use super::statements::{DUMP, DUPLICATES, Query};
 use crate::{
     check::Verdict,
     transactions::history::{History, Kind, OperationId, Position, Rank},
@@ -21,6 +22,8 @@ pub(super) struct Record {
     pub(super) steps: Vec<(Query, Option<Output>)>,
     /// It was acknowledged without a commit.
     pub(super) is_without_effect: bool,
+    /// Its commit may rely on the unique key.
+    pub(super) has_unique_key: bool,
 }
 
 /// A result without identities, which differ from graph to graph, and in sorted order.
@@ -65,7 +68,12 @@ pub(super) fn empty_graph() -> MemoryGraph {
     graph
 }
 
-pub(super) fn check(history: &History, records: &BTreeMap<OperationId, Record>) -> Verdict {
+/// `keyed_snapshots` are those in which a seek may rely on the unique key, whether one has or not.
+pub(super) fn check(
+    history: &History,
+    records: &BTreeMap<OperationId, Record>,
+    mut keyed_snapshots: BTreeSet<Timestamp>,
+) -> Verdict {
     let (mut graph, mut statements) = (empty_graph(), BTreeMap::new());
     let mut run = |graph: &mut MemoryGraph, text, parameters: &Map| {
         let statement =
@@ -79,6 +87,16 @@ pub(super) fn check(history: &History, records: &BTreeMap<OperationId, Record>) 
     });
     for (position, id) in BTreeSet::from_iter(positions) {
         let (operation, record, mut next) = (&history.operations[id], &records[&id], graph.clone());
+        let later = keyed_snapshots.split_off(&position.0.including());
+        let passed = std::mem::replace(&mut keyed_snapshots, later);
+        if !passed.is_empty() || record.has_unique_key && operation.position.is_some() {
+            let duplicates = run(&mut graph, DUPLICATES, &Map::new()).rows;
+            ensure!(
+                duplicates.is_empty(),
+                Invariant,
+                "operation {id} at {position:?}, or one of the snapshots {passed:?}, takes a key for unique that has the duplicates {duplicates:?}"
+            );
+        }
         for (query, seen) in &record.steps {
             let expected = run(&mut next, query.text, &query.parameters);
             ensure!(

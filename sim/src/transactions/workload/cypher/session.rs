@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use kotoba_db_cluster::txn::{Attempt, Plan, Timestamp};
-use kotoba_error::{CONFLICT, ErrorCode};
+use kotoba_error::{CONFLICT, ClusterError, ErrorCode};
 use kotoba_isolation::{
     ReadSnapshot, Transaction, TransactionOptions,
     commit::{CommitError, CommitPlan, PreparedWrites},
+    constraints::catalogue::Rule,
     replay::Transcript,
 };
 use kotoba_query::{Context, Error, Statement};
@@ -15,6 +16,7 @@ use super::{
     Client, Run,
     environment::Mailbox,
     reference::{Output, Record, execute},
+    schema,
     statements::Query,
 };
 use crate::transactions::{
@@ -32,6 +34,8 @@ struct Session<'a> {
     id: OperationId,
     mailbox: Arc<Mailbox>,
     transaction: Transaction,
+    /// The version of the constraints in which its snapshot has the unique key.
+    key_version: Option<u64>,
 }
 
 /// Returns whether the client was told of a commit.
@@ -67,21 +71,37 @@ pub(super) async fn transact(client: &Client, run: &Run, queries: &[Query]) -> b
     end == End::Committed
 }
 
+/// Scans a fresh snapshot for a violation of a constraint.
+pub(super) async fn first_violation(
+    client: &Client,
+    run: &Run,
+    rule: &Rule,
+) -> Result<Option<ClusterError>, ClusterError> {
+    let Session { mailbox, mut transaction, .. } = Session::begin(client, run, None).await;
+    transaction.only_reads();
+    mailbox.drive(client, transaction.first_violation(rule.kind(), &rule.index())).await
+}
+
 fn unless_conflict<T>(result: Result<T, Error>) -> Option<T> {
     result.inspect_err(|error| assert_eq!(error.code, CONFLICT, "a statement has failed: {error}")).ok()
 }
 
-async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> ReadSnapshot {
+/// Also returns the version of the constraints, if they have the unique key and did not change meanwhile.
+async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> (ReadSnapshot, Option<u64>) {
+    let before = Arc::clone(&run.node.state().constraints);
     let allocation = async { Ok(run.node.allocate_timestamp(&client.sim).await) };
-    ReadSnapshot::fresh(mailbox, client.sim.with(|world| world.append_counts), allocation)
+    let snapshot = ReadSnapshot::fresh(mailbox, client.sim.with(|world| world.append_counts), allocation)
         .await
-        .expect("an allocation waits for the oracle")
+        .expect("an allocation waits for the oracle");
+    let has_key = !before.unique_keys.is_empty() && before.version == run.node.state().constraints.version;
+    run.keyed_snapshots.borrow_mut().extend(has_key.then(|| snapshot.timestamp()));
+    (snapshot, has_key.then_some(before.version))
 }
 
 impl<'a> Session<'a> {
     async fn begin(client: &'a Client, run: &'a Run, age: Option<Timestamp>) -> Self {
         let (id, mailbox) = (client.begin(Kind::Transaction), Arc::new(Mailbox::new(&run.node)));
-        let snapshot = fresh_snapshot(client, run, &mailbox).await;
+        let (snapshot, key_version) = fresh_snapshot(client, run, &mailbox).await;
         let options = TransactionOptions {
             attempt: Attempt {
                 age: age.unwrap_or(snapshot.timestamp()),
@@ -100,7 +120,7 @@ impl<'a> Session<'a> {
             node.pins.push(Arc::downgrade(pin));
             node.demand.extend(client.chance(500).then(|| pin.timestamp()));
         }
-        Self { client, run, id, mailbox, transaction }
+        Self { client, run, id, mailbox, transaction, key_version }
     }
 
     /// `None`: the transaction is aborted.
@@ -117,7 +137,8 @@ impl<'a> Session<'a> {
             )?;
             transaction.undo_statement(savepoint);
             faults::stall(&client.sim).await;
-            let snapshot = fresh_snapshot(client, run, mailbox).await;
+            let snapshot;
+            (snapshot, self.key_version) = fresh_snapshot(client, run, mailbox).await;
             (mailbox.drive(client, transaction.refresh(snapshot)).await == Ok(true)).then_some(())?;
             mailbox
                 .drive(client, transaction.attach_projection(&statement))
@@ -158,7 +179,8 @@ impl<'a> Session<'a> {
     }
 
     async fn commit(self) -> End {
-        let Self { client, run, id, mailbox, mut transaction } = self;
+        let Self { client, run, id, mailbox, mut transaction, key_version } = self;
+        schema::hold_until_dropped(client, run).await;
         let preparing = async {
             if !transaction.finish(run.skips_unchanged_writes).await? {
                 return Ok(None);
@@ -183,6 +205,10 @@ impl<'a> Session<'a> {
             }
             Err(error) => panic!("a commit was refused: {error:?}"),
         };
+        run.records.borrow_mut().entry(id).or_default().has_unique_key = key_version == Some(terms.version);
+        if schema::hold_until_dropped(client, run).await {
+            faults::hold_until_commit(&client.sim, 700).await;
+        }
         let Plan { attempt, from: start, primary, writes, .. } = plan;
         let append_counts = transaction.snapshot().append_counts().expect("the snapshot was fresh");
         let commit = Commit {

@@ -11,6 +11,7 @@ pub(super) const KEYED_NODES: u8 = 3;
 const WORDS: [&str; 5] = ["elk", "emu", "hen", "ox", "yak"];
 
 pub(super) const DUMP: [&str; 2] = ["MATCH (n) RETURN n", "MATCH (a)-[r]->(b) RETURN a, r, b"];
+pub(super) const DUPLICATES: &str = "MATCH (n:A) WITH n.u AS u, count(n.u) AS c WHERE c > 1 RETURN u";
 /// With it, only validation protects a transaction's reads.
 pub(super) const UNRELATED_WRITE: &str = "CREATE (n:Log {entry: $id}) RETURN n";
 pub(super) const CREATE: &str = "CREATE (:A {id: $id, k: $a, c: $b, v: [$b], text: $text})";

@@ -8,6 +8,7 @@ use futures_util::stream;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::Register, raft::ReadMode};
 use kotoba_db_cluster_proto::v1;
+use kotoba_isolation::constraints::catalogue::Catalogue;
 use kotoba_node::{
     handle::{ReadUntil, of_request},
     reads::remote,
@@ -16,7 +17,6 @@ use kotoba_node::{
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::connection_state,
-    types::catalogue::Catalogue,
     wire::{backup, errors},
 };
 use tokio::time::Instant;

@@ -54,7 +54,8 @@ impl SchemaHistory {
         let complete_from =
             self.complete_from.get_or_insert(if is_pristine { Timestamp::ZERO } else { timestamp });
         for name in names(current).symmetric_difference(&names(next)) {
-            let mut definition = Catalogue { version: 0, spread: 0, retiring: Vec::new(), ..current.clone() };
+            let mut definition =
+                Catalogue { version: 0, published: 0, retiring: Vec::new(), ..current.clone() };
             retain(&mut definition, |own| own == *name);
             self.records.push(Record {
                 timestamp,

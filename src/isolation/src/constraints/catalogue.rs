@@ -5,13 +5,15 @@ use kotoba_graph::guard::ConstraintSet;
 use kotoba_query::{EntityKind, Index, IndexKey, SchemaChange, SearchIndex};
 use serde::{Deserialize, Serialize};
 
+use super::Constraints;
+
 /// All of them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Catalogue {
     /// Rises whenever constraints come or go.
     pub version: u64,
     /// Every partition knows this version, or a later one.
-    pub spread: u64,
+    pub published: u64,
     pub rules: Vec<Rule>,
     /// From feature level 9.
     #[serde(skip)]
@@ -139,6 +141,16 @@ impl Catalogue {
         self.rules.iter().filter(|rule| rule.is_constraint()).chain(&self.retiring)
     }
 
+    /// What transactions have to know.
+    pub fn in_force(&self) -> Constraints {
+        let unique_keys = self.rules.iter().filter(|rule| rule.is_unique_key() || mutant!(M423));
+        Constraints {
+            version: self.version,
+            enforced: self.constraints().map(|rule| (rule.kind(), rule.index())).collect(),
+            unique_keys: unique_keys.filter_map(Rule::sorted_index).collect(),
+        }
+    }
+
     /// What partitions have to know.
     pub fn guard(&self) -> ConstraintSet {
         let watched = self.constraints().flat_map(|rule| {
@@ -154,7 +166,9 @@ impl Catalogue {
 
     /// Whether nothing is left to do.
     pub fn is_settled(&self) -> bool {
-        self.spread == self.version && self.retiring.is_empty() && self.rules.iter().all(|rule| rule.is_ready)
+        self.published == self.version
+            && self.retiring.is_empty()
+            && self.rules.iter().all(|rule| rule.is_ready)
     }
 
     /// Makes a change that is needed.
