@@ -18,12 +18,13 @@ fn a_failure_of_a_guided_search_repeats_with_its_mutations() {
 #[test]
 fn a_hunt_shares_its_budget_among_workloads() {
     let workspace = Workspace::new("shares");
-    let text = workspace.run("", "$SIM mutants --only M319 --cpu-seconds 30 --allow-survivors 1", 0);
+    let text =
+        workspace.run("", "$SIM mutants --only M319 --engine madsim --cpu-seconds 30 --allow-survivors 1", 0);
     assert!(text.contains("survived: M319"), "{text}");
     let runs = workspace.read("runs");
     let counts =
         ["--mutant", "--transactions", "--one-node", "--upgrade"].map(|option| runs.matches(option).count());
-    assert_eq!(counts, [30, 23, 7, 3], "each mock run reports one CPU second:\n{runs}");
+    assert_eq!(counts, [30, 22, 7, 3], "each mock run reports one CPU second:\n{runs}");
 }
 
 #[test]
@@ -37,7 +38,7 @@ fn a_recorded_run_names_its_workload_and_is_tried_first() {
             0,
         )
     };
-    assert_eq!(hunt("--renew --only M319 --seeds 2").matches("Compiling mock").count(), 1);
+    assert_eq!(hunt("--renew --only M319 --engine madsim --seeds 2").matches("Compiling mock").count(), 1);
     for line in ["B03 0 registers", "M125 not-found too rare", "M319 2 madsim-one-node durability"] {
         assert!(workspace.read("seeds").contains(line), "{line}");
     }
@@ -50,11 +51,11 @@ fn a_recorded_run_names_its_workload_and_is_tried_first() {
 #[test]
 fn only_a_failure_that_the_mutant_causes_counts() {
     let workspace = Workspace::new("control");
-    let line = "$SIM mutants --only M318..M320 --cpu-seconds 1 --allow-survivors 3";
+    let line = "$SIM mutants --only M318..M320 --engine madsim --cpu-seconds 1 --allow-survivors 3";
     let text = workspace.run("violation", line, 1);
     assert!(text.contains("0 of 3 bugs were found") && text.contains("REAL FAILURE: seed 0"), "{text}");
     assert!(workspace.run("no-mutants", line, 1).contains("error: cannot start"));
-    workspace.run("", "$SIM mutants --only M319 --engine world", 2);
+    workspace.run("", "$SIM mutants --only M319 --machine log", 2);
     workspace.run("", "$SIM mutants --only M320..M318", 2);
 }
 
