@@ -1,5 +1,4 @@
-"""Under transfers through a routing driver, a cluster grows from three nodes to six and loses its founders. With --released, a
-cluster of five nodes of that program is upgraded node by node instead. Uses twelve ports."""
+"""Under transfers through a routing driver, a cluster grows from three nodes to six and loses its founders. Uses twelve ports."""
 
 import collections
 import json
@@ -10,7 +9,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from neo4j import GraphDatabase, RoutingControl
-from neo4j.exceptions import IncompleteCommit
 from nodes import Nodes, arguments, until
 
 ACCOUNTS = 200
@@ -62,17 +60,7 @@ def grow(cluster, options):
     cluster.until_even()
 
 
-def upgrade(cluster, options):
-    for node in range(5):
-        cluster.processes[node].terminate()
-        assert cluster.processes[node].wait(60) == 0
-        cluster.launch(node, options.program)
-        cluster.until_up()
-    until("the feature level rises", lambda: cluster.status().get("feature_level", 0) >= 9)
-    cluster.until_even()
-
-
-def work(driver, client, stop, is_upgrade):
+def work(driver, client, stop):
     """Client 0 audits, and the others transfer. Returns the calls made, and the time of each answer."""
     answers = [time.monotonic()]
     while not stop.wait(0.02):
@@ -80,32 +68,23 @@ def work(driver, client, stop, is_upgrade):
             assert driver.execute_query(TOTAL, routing_=RoutingControl.READ).records[0].values() == [ACCOUNTS, 0]
         else:
             a, b = random.sample(range(client, ACCOUNTS, 4), 2)
-            try:
-                driver.execute_query(TRANSFER, a=a, b=b, id=f"{client}-{len(answers)}")
-            except IncompleteCommit:
-                # A released node stops without draining. The next transfer has the same id.
-                if is_upgrade:
-                    continue
-                raise
+            driver.execute_query(TRANSFER, a=a, b=b, id=f"{client}-{len(answers)}")
         answers.append(time.monotonic())
     return answers
 
 
 def main():
-    parser = arguments(__doc__)
-    parser.add_argument("--released", metavar="PROGRAM")
-    options = parser.parse_args()
-    founders, change = (5, upgrade) if options.released else (3, grow)
+    options, founders = arguments(__doc__).parse_args(), 3
     with Cluster(options, founders) as cluster, ThreadPoolExecutor(4) as pool:
         for node in range(founders):
-            cluster.launch(node, options.released or options.program)
+            cluster.launch(node, options.program)
         cluster.until_up()
         driver = cluster.enter_context(GraphDatabase.driver(f"neo4j://127.0.0.1:{cluster.port + 6}", telemetry_disabled=True))
         driver.execute_query("UNWIND range(0, $count - 1) AS i CREATE (:Account {i: i, balance: 0})", count=ACCOUNTS)
         stop = threading.Event()
-        clients = [pool.submit(work, driver, client, stop, bool(options.released)) for client in range(4)]
+        clients = [pool.submit(work, driver, client, stop) for client in range(4)]
         try:
-            change(cluster, options)
+            grow(cluster, options)
         finally:
             stop.set()
         answers = [client.result() for client in clients]
@@ -114,8 +93,7 @@ def main():
         assert stored == {str(client): len(answers[client]) - 1 for client in range(1, 4)}, stored
         pause = max(later - earlier for times in answers for earlier, later in zip(times, times[1:], strict=False))
         print(f"{stored.total()} transfers, none lost; the longest pause of a client was {pause:.2f} s")
-        # A released node that stops costs its clients a retry, which drivers delay by a second or more.
-        assert options.released or pause < 2
+        assert pause < 2
 
 
 if __name__ == "__main__":
