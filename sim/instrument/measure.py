@@ -50,7 +50,7 @@ SCOPES = [
     Scope("transactions", "txn", ".", "--layer transactions"),
     Scope("transactions", "graph", "changes conflict feed guard index mvcc read_set transaction validation watch", "--layer transactions"),
     Scope("transactions", "node", "driver/fences driver/read_admission", WHOLE_PROGRAM),
-    Scope("transactions", "session", "closed commit contention locks projection read schema timestamp", WHOLE_PROGRAM),
+    Scope("transactions", "session", "closed commit contention locks projection read read_only schema timestamp", WHOLE_PROGRAM),
     Scope("transactions", "isolation", ".", "--layer node"),
     Scope("history", "graph", "history", "--layer transactions"),
     Scope("history", "session", "history", WHOLE_PROGRAM),

@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `transaction` | statements, savepoints, and when the snapshot may move |
 //! | `snapshot` | the start timestamp, and what is known at it |
+//! | `shared_snapshot` | when the readers of a single node may reuse one |
 //! | `read_set`, `write_set` | what was read and its validation; the buffered writes |
 //! | `access`, `graph` | the access paths, and the query engine's view of them |
 //! | `projection` | snapshots of the projection, and a writer's fork of one |
 //! | `reader` | repeats read requests until no lock blocks them |
 //! | `constraints` | the schema catalogue, its online changes, and the check of a write set |
-//! | `commit` | encodes the write set |
+//! | `commit` | encodes the write set, and chooses the protocol |
+//! | `recovery` | ends the transactions of dead coordinators |
 //! | `footprint` | what advisory locks are taken on |
 //! | `replay` | runs the statements again after a conflict |
 //! | `values`, `memory` | converts blocks to values, and charges those |
@@ -31,7 +33,9 @@ pub mod memory;
 pub mod projection;
 pub mod read_set;
 pub mod reader;
+pub mod recovery;
 pub mod replay;
+pub mod shared_snapshot;
 mod snapshot;
 mod transaction;
 pub mod values;

@@ -99,7 +99,8 @@ impl ReadSnapshot {
         self.is_historical
     }
 
-    pub(crate) fn constraints(&self) -> Option<&Arc<Constraints>> {
+    /// Constraints whose unique keys hold in it.
+    pub fn constraints(&self) -> Option<&Arc<Constraints>> {
         self.constraints.as_ref()
     }
 

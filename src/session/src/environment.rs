@@ -49,15 +49,15 @@ impl Environment for TransactionManager {
     }
 
     fn constraints(&self) -> Result<Arc<Constraints>, ClusterError> {
-        Ok(Arc::clone(&self.schema()?.constraints))
+        Ok(Arc::clone(&self.schema.current()?.constraints))
     }
 
     fn indexes(&self) -> Result<Vec<Index>, ClusterError> {
-        Ok(self.schema()?.indexes.clone())
+        Ok(self.schema.current()?.indexes.clone())
     }
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, ClusterError> {
-        Ok(self.catalogue()?.search_indexes)
+        Ok(self.schema.catalogue()?.search_indexes)
     }
 
     fn entity_key(&self, has_numeric_id: bool) -> BoxFuture<'_, Result<String, ClusterError>> {
@@ -93,12 +93,12 @@ impl Environment for TransactionManager {
         wait: ProjectionWait,
     ) -> BoxFuture<'_, Option<Arc<ProjectionSnapshot>>> {
         Box::pin(async move {
-            if self.may_have_projection() { self.projection.reach(timestamp, wait).await } else { None }
+            if self.projection.is_allowed() { self.projection.reach(timestamp, wait).await } else { None }
         })
     }
 
     fn want_projection(&self, timestamp: Timestamp) {
-        if self.may_have_projection() {
+        if self.projection.is_allowed() {
             self.projection.keep_following(timestamp);
         }
     }

@@ -27,6 +27,7 @@ mod locks;
 mod peer_requests;
 mod projection;
 mod read;
+mod read_only;
 mod schema;
 mod search;
 mod settings;
@@ -37,7 +38,7 @@ mod timestamp;
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -48,6 +49,7 @@ use kotoba_consensus::raft::{GroupId, Term};
 use kotoba_isolation::{
     ReadSnapshot, TransactionOptions,
     memory::{Purpose, Reservation},
+    shared_snapshot::SharedSnapshot,
 };
 use kotoba_node::{
     probe::{self, Event},
@@ -55,7 +57,10 @@ use kotoba_node::{
     users::{Login, Users},
 };
 use kotoba_query::{CsvFiles, Map, Pool, TemporaryFiles};
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    types::{FullCopy, resources::NoProjection},
+};
 use kotoba_runtime::{random, scheduler::Scheduler};
 use kotoba_search::IndexDirectory;
 use kotoba_txn::{Attempt, Timestamp};
@@ -70,10 +75,10 @@ use self::{
     contention::LockService,
     locks::resolver::IntentResolver,
     projection::ProjectionService,
-    read::{shared_snapshot::SharedSnapshot, transport::ReadService},
-    schema::registers::RegisterClient,
+    read::transport::ReadService,
+    schema::{cache::SchemaCache, registers::RegisterClient},
     search::SearchService,
-    statement::{embedded::LongStatements, planning::Planning},
+    statement::{cardinality::CardinalityEstimator, embedded::LongStatements, planning::PlanCache},
     supervision::{
         activity::{Activity, Client, Protocol},
         budget::Budget,
@@ -109,13 +114,15 @@ pub struct TransactionManager {
     window: Arc<timestamp::leader_window::Latest>,
     id_allocator: IdAllocator,
     locks: Arc<LockService>,
-    planning: Planning,
+    plans: PlanCache,
+    schema: SchemaCache,
+    cardinality: CardinalityEstimator,
     known_labels: read::names::KnownLabels,
-    projection: ProjectionService,
+    projection: Arc<ProjectionService>,
     search: SearchService,
     files: StatementFiles,
-    shared_snapshot: SharedSnapshot,
-    closing: ClosingService,
+    shared_snapshot: Mutex<SharedSnapshot>,
+    closing: Arc<ClosingService>,
     /// The memory of all statements and transactions.
     pool: Pool,
     /// The part of it that consumers of the change feed hold.
@@ -165,7 +172,20 @@ impl TransactionManager {
             Arc::clone(&cleanup_schedule),
         ));
         let id_allocator = IdAllocator::new(Arc::clone(&router), Arc::clone(&registers), Arc::clone(&reads));
+        let locks =
+            Arc::new(LockService::new(Arc::clone(&router), Arc::clone(&reads), Arc::clone(&intents), locks));
+        let projection =
+            Arc::new(ProjectionService::new(Arc::clone(&router), Arc::clone(&timestamps), budget));
+        let closing = Arc::new(ClosingService::new(
+            Arc::clone(&router),
+            Arc::clone(&timestamps),
+            Arc::clone(&proposer),
+            Arc::clone(&reads),
+            Arc::clone(&projection),
+        ));
         let transactions = Arc::new(Self {
+            schema: SchemaCache::new(Arc::clone(&router.handle.shared)),
+            cardinality: CardinalityEstimator::new(Arc::clone(&router)),
             registry: Registry::new(router.handle.shared.peer, own),
             users: Arc::new(Users::new(Arc::clone(&router.handle.shared))),
             router,
@@ -181,13 +201,13 @@ impl TransactionManager {
             window,
             id_allocator,
             locks,
-            planning: Planning::default(),
+            plans: PlanCache::new(budget.query_bytes / 16),
             known_labels: read::names::KnownLabels::default(),
-            projection: ProjectionService::default(),
+            projection,
             search: SearchService::new(&pool),
             files,
-            shared_snapshot: SharedSnapshot::default(),
-            closing: ClosingService::default(),
+            shared_snapshot: Mutex::default(),
+            closing,
             feed_pool: pool.child(),
             pool,
             budget,
@@ -200,25 +220,26 @@ impl TransactionManager {
             Arc::downgrade(&transactions.timestamps),
             timestamps_wanted,
         ));
-        transactions
-            .router
-            .peers
-            .set_call_handler(Arc::new(peer_requests::Server(Arc::downgrade(&transactions))));
-        let (hooks, asked) = mpsc::unbounded_channel();
-        transactions.router.hooks.get_or_init(|| hooks);
-        kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(&transactions), asked));
-        kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&transactions.intents)));
-        kotoba_runtime::spawn(supervision::registry::watch_users(Arc::downgrade(&transactions)));
-        ProjectionService::start(&transactions);
-        kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(history::retention::advance(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(history::retention::collect(Arc::downgrade(&transactions)));
-        kotoba_runtime::spawn(history::purge::run(Arc::downgrade(&transactions)));
-        ClosingService::start(&transactions);
-        SearchService::start(&transactions, index_directory);
+        transactions.spawn_tasks(index_directory);
         Ok(transactions)
+    }
+
+    fn spawn_tasks(self: &Arc<Self>, index_directory: Option<IndexDirectory>) {
+        self.router.peers.set_call_handler(Arc::new(peer_requests::Server(Arc::downgrade(self))));
+        let (hooks, asked) = mpsc::unbounded_channel();
+        self.router.hooks.get_or_init(|| hooks);
+        kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(self), asked));
+        kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(self)));
+        kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(self)));
+        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&self.intents)));
+        kotoba_runtime::spawn(supervision::registry::watch_users(Arc::downgrade(self)));
+        ProjectionService::start(self);
+        kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(self)));
+        kotoba_runtime::spawn(history::retention::advance(Arc::downgrade(self)));
+        kotoba_runtime::spawn(history::retention::collect(Arc::downgrade(self)));
+        kotoba_runtime::spawn(history::purge::run(Arc::downgrade(self)));
+        self.closing.start();
+        SearchService::start(self, index_directory);
     }
 
     /// Begins an internal transaction, which sees everything that was acknowledged before.
@@ -239,7 +260,7 @@ impl TransactionManager {
         activity: &Arc<Activity>,
         age: Option<Timestamp>,
     ) -> Result<Transaction, ClusterError> {
-        self.lock_for_retry(activity).await;
+        self.locks.lock_for_retry(activity).await;
         if age.is_some() {
             let (conflicts, [random]) =
                 (activity.conflicts.fetch_add(1, Ordering::Relaxed) + 1, random_bytes()?);
@@ -302,6 +323,15 @@ impl TransactionManager {
     /// Memory for a request that no transaction has taken over yet.
     pub fn request_memory(&self) -> Reservation {
         Reservation::new(&self.internal_activity(), Purpose::Request)
+    }
+
+    /// `None` if the node has a projection, or builds one for the next statement that would gain from it.
+    pub fn why_no_projection(&self) -> Option<NoProjection> {
+        self.projection.obstacle()
+    }
+
+    pub fn full_copy(&self) -> FullCopy {
+        self.budget.full_copy
     }
 
     /// Learns of every change of the registers that was acknowledged before the call.

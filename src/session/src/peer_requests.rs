@@ -111,8 +111,8 @@ impl TransactionManager {
             Call::Term => Ok(Reply::Term(self.router.handle.ask_fence(FenceCommand::Term).await)),
             Call::Admission(request) => Ok(Reply::Admission(self.reads.serve_admission(request).await)),
             Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.ask_fence(FenceCommand::LogEnd).await)),
-            Call::Barrier(fence) => Ok(Reply::Barrier(self.serve_barrier(fence).await)),
-            Call::Closed(partitions) => Ok(Reply::Closed(self.serve_closed(&partitions))),
+            Call::Barrier(fence) => Ok(Reply::Barrier(self.projection.serve_barrier(fence).await)),
+            Call::Closed(partitions) => Ok(Reply::Closed(self.closing.serve_closed(&partitions))),
             Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;

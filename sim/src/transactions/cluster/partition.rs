@@ -73,6 +73,8 @@ pub(crate) struct Leader {
 
 pub(crate) struct Partition {
     log: Vec<Entry>,
+    /// Counts the entries, lost ones too.
+    pub(crate) appends: u64,
     /// Applies each entry alone when it commits, and never restarts. All replicas must agree with it.
     baseline: Replica,
     /// The baseline's response and digest for each committed entry.
@@ -105,6 +107,7 @@ impl Partition {
     pub(crate) fn new(group: GroupId, level: FeatureLevel) -> Self {
         let mut partition = Self {
             log: Vec::new(),
+            appends: 0,
             baseline: Replica::new(group, level),
             results: Vec::new(),
             closed: Timestamp::ZERO,
@@ -272,6 +275,7 @@ impl Partition {
 
     fn append(&mut self, entry: Entry) -> Slot {
         self.log.push(entry);
+        self.appends += 1;
         self.leader.last = self.log.len();
         Slot { index: self.log.len(), term: self.leader.term }
     }

@@ -4,22 +4,14 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
-    sync::Arc,
 };
 
 use kotoba_db_cluster::{
-    graph::{
-        guard::CommitHeader,
-        transaction::{Entry, Seen, Write, staging},
-    },
-    placement::PartitionId,
+    graph::transaction::{Entry, Seen, Write, staging},
     raft::GroupId,
-    txn::{
-        AppendCounts, Attempt, Coordinator, Decision, LocalReads, Outcome, Output, Plan, PropertySet,
-        SingleNodeCommit, Timestamp, WriteScope,
-    },
+    txn::{Coordinator, Decision, Outcome, Output, Plan},
 };
-use kotoba_isolation::read_set::Reads;
+use kotoba_isolation::commit::{CommitPlan, CommitRules};
 
 use super::{
     propose,
@@ -39,31 +31,18 @@ use crate::{
     },
 };
 
-/// A transaction that is ready to commit.
+/// The commit of a client's operation.
 pub(crate) struct Commit {
     pub(crate) id: OperationId,
     pub(crate) session: Session,
-    pub(crate) attempt: Attempt,
-    pub(crate) start: Timestamp,
-    /// The append counters from before the start timestamp.
-    pub(crate) append_counts: AppendCounts,
-    pub(crate) primary: GroupId,
-    pub(crate) reads: Arc<Reads>,
-    pub(crate) properties: PropertySet,
-    pub(crate) writes: BTreeMap<GroupId, Vec<Write>>,
-    pub(crate) terms: CommitHeader,
 }
 
 impl Commit {
     /// Returns the decision, or `None` if it is unknown. Cleanup continues in the background.
-    pub(crate) async fn run(self, sim: &Sim) -> Option<Decision> {
+    pub(crate) async fn run(self, sim: &Sim, plan: CommitPlan) -> Option<Decision> {
         faults::stall(sim).await;
-        let reads = self.reads.within(PartitionId(partition_of(self.primary) as u32), &self.properties);
-        if reads.is_none()
-            && self.writes.len() == 1
-            && sim.with(|world| world.profile.topology != Topology::Distributed)
-        {
-            match self.on_single_node(sim).await {
+        if sim.with(|world| world.profile.topology != Topology::Distributed) {
+            match self.on_single_node(sim, &plan).await {
                 Some(Fate::Applied(Response::Transaction(Ok(Outcome::Committed(at))))) => {
                     return Some(Some(at));
                 }
@@ -71,33 +50,31 @@ impl Commit {
                 Some(Fate::Applied(_)) | None => {}
             }
         }
-        let is_optimistic = || sim.with(|world| world.profile.tries_one_phase);
-        let reads =
-            reads.or_else(|| self.reads.partial(&self.writes, &self.properties).filter(|_| is_optimistic()));
+        let (plan, rules) = plan.coordinate(|| sim.with(|world| world.profile.tries_one_phase));
         let decision = Rc::new(Cell::new(None));
         let answer = Rc::clone(&decision);
         sim.with(|world| world.in_flight += 1);
         let ended = sim.spawn(|sim| async move {
-            sim.timeout(self.coordinate(&sim, reads, &answer)).await;
+            sim.timeout(self.coordinate(&sim, plan, &rules, &answer)).await;
             sim.with(|world| world.in_flight -= 1);
         });
         sim.until(|_| decision.get().map(drop).or(ended.get())).await;
         decision.get()
     }
 
-    async fn coordinate(&self, sim: &Sim, reads: Option<LocalReads<Seen>>, answer: &Cell<Option<Decision>>) {
-        let plan = Plan {
-            attempt: self.attempt,
-            from: self.start,
-            primary: self.primary,
-            writes: self.writes.clone(),
-            reads,
-        };
+    async fn coordinate(
+        &self,
+        sim: &Sim,
+        plan: Plan<Write, Seen>,
+        rules: &CommitRules,
+        answer: &Cell<Option<Decision>>,
+    ) {
+        let primary = partition_of(plan.primary);
+        let is_large = plan.writes.values().flatten().map(Write::size).sum::<usize>() > staging().chunk_bytes;
         let (mut coordinator, mut tickets, mut window) =
             (Coordinator::with_staging(plan, &staging()), BTreeMap::new(), None);
         let (inbox, mut awaited) = (Rc::new(RefCell::new(VecDeque::new())), BTreeSet::new());
         let (mut renewed, renewal_interval) = (sim.now(), sim.with(|world| world.profile.lock_timeout / 3));
-        let is_large = self.writes.values().flatten().map(Write::size).sum::<usize>() > staging().chunk_bytes;
         while !coordinator.has_ended() {
             if sim.with(|world| world.fault(Topic::AimAtWrite, world.profile.coordinator_crashes)) {
                 return sim.with(|world| world.situations.count(Situation::CoordinatorDied));
@@ -111,7 +88,7 @@ impl Commit {
                     awaited.insert(request.number);
                     let ticket = tickets.entry(request.number).or_insert_with(|| self.session.ticket());
                     let (proposal, inbox) =
-                        (self.proposal(ticket, request.to, &request.entry), Rc::downgrade(&inbox));
+                        (self.proposal(rules, ticket, request.to, &request.entry), Rc::downgrade(&inbox));
                     sim.spawn(|sim| async move {
                         // Retries end with the coordinator.
                         let outcome = sim
@@ -126,26 +103,17 @@ impl Commit {
                     faults::stall(sim).await;
                     coordinator
                         .on_timestamp(window.insert(timestamps::allocate_for_commit(sim).await).through);
-                    faults::aim(sim, partition_of(self.primary));
+                    faults::aim(sim, primary);
                 }
                 Some(Output::Validate(at)) => {
                     let window = window
                         .filter(|window| window.through == at)
                         .expect("validation uses the commit timestamp");
-                    let mut snapshot = Snapshot::new(sim, &self.session, window, Some(self.attempt));
-                    coordinator.on_validated(
-                        self.reads
-                            .validate(
-                                self.start,
-                                &self.properties,
-                                coordinator.validated_by_entry(),
-                                &mut snapshot,
-                                || (),
-                            )
-                            .await
-                            == Ok(true),
-                    );
-                    faults::aim(sim, partition_of(self.primary));
+                    let mut snapshot = Snapshot::new(sim, &self.session, window, Some(rules.attempt()));
+                    let is_valid =
+                        rules.validate(coordinator.validated_by_entry(), &mut snapshot, || ()).await;
+                    coordinator.on_validated(is_valid == Ok(true));
+                    faults::aim(sim, primary);
                 }
                 Some(Output::Answer(decision)) => {
                     answer.set(answer.get().or(Some(decision)));
@@ -162,21 +130,16 @@ impl Commit {
     }
 
     /// Tries the single-node commit, whose entry is never retried. `None`: nothing was appended.
-    async fn on_single_node(&self, sim: &Sim) -> Option<Fate> {
-        sim.with(|world| faults::aim_at_single_node_commit(world, self.reads.partitions().map(partition_of)));
+    async fn on_single_node(&self, sim: &Sim, plan: &CommitPlan) -> Option<Fate> {
+        // Runs with an upgrade also cover the entries of any size that a level without staging commits this way.
+        let can_stage = sim.with(|world| world.profile.upgrade.is_none());
+        let ((rule, entry), reads) = (plan.single_node(can_stage)?, plan.rules().reads());
+        sim.with(|world| faults::aim_at_single_node_commit(world, reads.partitions().map(partition_of)));
         faults::delay(sim).await;
-        let (primary, writes) = (partition_of(self.primary), self.writes[&self.primary].clone());
-        let rule = SingleNodeCommit {
-            since: self.append_counts,
-            reads: self.reads.reach(),
-            deletes_node: writes.iter().any(Write::deletes_node),
-        };
-        let (ticket, entry) =
-            (self.session.ticket(), Entry::Transact { from: self.start, reads: Vec::new(), writes });
+        let (primary, ticket) = (partition_of(plan.primary()), self.session.ticket());
         let slot = sim.with(|world| {
-            let is_used = |remote| {
-                remote == primary || self.reads.partitions().map(partition_of).any(|read| read == remote)
-            };
+            let is_used =
+                |remote| remote == primary || reads.partitions().map(partition_of).any(|read| read == remote);
             let read_tracker = &world.partitions[primary].leader.read_tracker;
             if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote))
                 || !read_tracker.takes_writes()
@@ -184,34 +147,26 @@ impl Commit {
                 return None;
             }
             let timestamp = rule.timestamp(world.append_counts, world.oracle.highest, read_tracker)?;
-            for partition in
-                self.reads.partitions().map(partition_of).filter(|_| !mutant!(M210)).chain([primary])
+            for partition in reads.partitions().map(partition_of).filter(|_| !mutant!(M210)).chain([primary])
             {
                 world.partitions[partition].leader.read_tracker.admit(timestamp);
             }
-            for partition in self.reads.partitions().map(partition_of) {
+            for partition in reads.partitions().map(partition_of) {
                 let index = world.partitions[partition].leader.last;
                 world.history.admissions.push(Admission { partition, timestamp, index });
             }
-            world.append(&self.proposal(&ticket, self.primary, &entry))
+            world.append(&self.proposal(plan.rules(), &ticket, plan.primary(), &entry))
         })?;
         faults::aim(sim, primary);
         Some(sim.until(|world| world.partitions[primary].fate(slot)).await)
     }
 
-    fn proposal(&self, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
-        let version = CommitHeader { version: self.terms.version, operations: Vec::new() };
-        let (terms, purpose) = match entry {
-            _ if entry.is_commit() => (&self.terms, Purpose::Write(self.id)),
-            Entry::Lock { .. } | Entry::Stage { .. } => (&version, Purpose::Write(self.id)),
-            _ => (&version, Purpose::Other),
-        };
-        let is_of_edges = self.writes.values().flatten().all(|write| write.place.is_of_edge());
-        let reach = if is_of_edges && !entry.ends_another(self.attempt) {
-            WriteScope::Edges
-        } else {
-            WriteScope::All
-        };
-        Proposal { reach, purpose, ..propose::encode(ticket, partition_of(to), terms, entry) }
+    fn proposal(&self, rules: &CommitRules, ticket: &Ticket, to: GroupId, entry: &Entry) -> Proposal {
+        let writes = entry.is_commit() || matches!(entry, Entry::Lock { .. } | Entry::Stage { .. });
+        Proposal {
+            reach: rules.scope_of(entry),
+            purpose: if writes { Purpose::Write(self.id) } else { Purpose::Other },
+            ..propose::encode(ticket, partition_of(to), &rules.header_of(entry), entry)
+        }
     }
 }

@@ -7,8 +7,11 @@ use kotoba_db_cluster::{
         mvcc::{Quota, ReadOp},
         transaction::Entry,
     },
+    placement::PartitionId,
     txn::{Attempt, Decision, Holder, Outcome, Record, Timestamp},
 };
+use kotoba_error::ClusterError;
+use kotoba_isolation::recovery::{self, PartitionLogs};
 
 use super::{admission, propose, reader, replication::replica_at, session::Session};
 use crate::{
@@ -30,16 +33,7 @@ pub(super) async fn record(sim: &Sim, holder: Holder) -> Option<Record> {
     sim.with(|world| intact(replica_at(world, primary, index).read(&request, Quota::UNLIMITED)).record)
 }
 
-/// Asks the primary to abort a transaction, and applies its decision to `partition`.
-pub(super) async fn abort(sim: &Sim, session: &Session, partition: usize, holder: Holder) {
-    let primary = partition_of(holder.primary);
-    let outcome = propose::once(sim, session, primary, &Entry::Abort(holder.attempt)).await;
-    sim.with(|world| world.situations.count(Situation::LocksRemoved));
-    if let Outcome::Decided(decision) = outcome {
-        resolve(sim, session, partition, holder.attempt, decision).await;
-    }
-}
-
+/// Resolves a transaction's intents in a partition.
 pub(super) async fn resolve(
     sim: &Sim,
     session: &Session,
@@ -47,11 +41,32 @@ pub(super) async fn resolve(
     attempt: Attempt,
     decision: Decision,
 ) {
-    resolve_pages(sim, session, partition, &Entry::Finish { attempt, decision }).await;
+    let finish = Entry::Finish { attempt, decision };
+    Proposer { sim, session }
+        .resolve(PartitionId(partition as u32), &finish)
+        .await
+        .expect("no proposal fails");
 }
 
-async fn resolve_pages(sim: &Sim, session: &Session, partition: usize, entry: &Entry) {
-    while propose::once(sim, session, partition, entry).await == Outcome::Unfinished {}
+/// Proposes in a session, and never gives up.
+pub(super) struct Proposer<'a> {
+    pub(super) sim: &'a Sim,
+    pub(super) session: &'a Session,
+}
+
+impl PartitionLogs for Proposer<'_> {
+    async fn propose(&self, partition: PartitionId, entry: &Entry) -> Result<Outcome, ClusterError> {
+        let outcome = propose::once(self.sim, self.session, partition.0 as usize, entry).await;
+        if let Entry::Abort(_) = entry {
+            self.sim.with(|world| world.situations.count(Situation::LocksRemoved));
+        }
+        Ok(outcome)
+    }
+
+    async fn resolve(&self, partition: PartitionId, entry: &Entry) -> Result<(), ClusterError> {
+        while self.propose(partition, entry).await? == Outcome::Unfinished {}
+        Ok(())
+    }
 }
 
 /// The leader's periodic cleanup of expired locks and records.
@@ -69,15 +84,13 @@ pub(super) async fn clean_up(sim: Sim, partition: usize) {
         };
         records.retain(|(attempt, _)| has_expired(*attempt));
         holders.retain(|holder| has_expired(holder.attempt));
+        let (logs, partition) = (&Proposer { sim: &sim, session: &session }, PartitionId(partition as u32));
         for (attempt, record) in records {
             let Record::Committed { at, others } = record else { continue };
-            for other in others {
-                resolve(&sim, &session, partition_of(other), attempt, Some(at)).await;
-            }
-            resolve_pages(&sim, &session, partition, &Entry::Forget(attempt)).await;
+            recovery::complete(logs, partition, attempt, at, &others).await.expect("no proposal fails");
         }
         for holder in holders {
-            abort(&sim, &session, partition, holder).await;
+            recovery::abort(logs, partition, holder).await.expect("no proposal fails");
         }
     }
 }

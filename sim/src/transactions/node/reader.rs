@@ -13,6 +13,7 @@ use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_isolation::{
     read_set::validation::ValidationReader,
     reader::{AdmittedRead, Answer, Blocks, PartitionRead, ReadOptions, Replicas, Transport, View, read},
+    recovery,
 };
 
 use super::{admission, locks, replication::replica_at, session::Session, supervisor::Unlimited};
@@ -215,8 +216,7 @@ impl Transport for Network<'_> {
     }
 
     async fn abort(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
-        locks::abort(self.sim, self.session, partition.0 as usize, holder).await;
-        Ok(())
+        recovery::abort(&locks::Proposer { sim: self.sim, session: self.session }, partition, holder).await
     }
 
     async fn pause(&self) {

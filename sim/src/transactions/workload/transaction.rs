@@ -13,7 +13,10 @@ use kotoba_db_cluster::{
     raft::GroupId,
     txn::{AppendCounts, Attempt, PropertySet, Timestamp},
 };
-use kotoba_isolation::read_set::Reads;
+use kotoba_isolation::{
+    commit::{CommitContext, CommitPlan},
+    read_set::Reads,
+};
 use kotoba_query::Pool;
 
 use super::client::Client;
@@ -187,19 +190,20 @@ impl<'c> Transaction<'c> {
         // A retried transaction keeps the age of its first attempt.
         let age = Timestamp(start.0.saturating_sub(client.one_of(&[0, 0, 0, 5])));
         let attempt = Attempt { age, coordinator: client.id.into(), number: id as u64 };
-        let commit = Commit {
-            id,
-            session,
+        let context = CommitContext {
             attempt,
             start,
-            append_counts,
-            primary,
+            append_counts: Some(append_counts),
+            header: terms,
             reads: reads.into(),
             properties,
-            writes,
-            terms,
         };
-        let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
+        let plan = CommitPlan::new(
+            context,
+            kotoba_isolation::reader::partition_of(primary).expect("it has writes"),
+            writes,
+        );
+        let Some(decision) = Commit { id, session }.run(&client.sim, plan).await else { return End::Unknown };
         client.reply(id, decision);
         decision.map_or(End::Conflict, |_| End::Committed)
     }

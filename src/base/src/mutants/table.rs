@@ -863,4 +863,6 @@ mutants! {
         "a duplicate below the snapshot of a seek that has relied on the key";
     M423 Node Safety "a seek relies on a unique key that is not validated yet",
         "duplicates while a constraint is being created";
+    M424 Node Safety "a reader shares its snapshot although a log has grown since it began",
+        "a commit and another reader between a reader's timestamp and its admission";
 }

@@ -1,20 +1,17 @@
 //! The part of a commit that has no effect yet: it checks and encodes the write set, and hands the read set to the coordinator.
 
 pub(crate) mod blocks;
+mod plan;
 mod unchanged;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, of_statement};
-use kotoba_graph::{
-    Cid,
-    guard::CommitHeader,
-    transaction::{Seen, Write},
-};
+use kotoba_graph::{Cid, guard::CommitHeader, transaction::Write};
 use kotoba_query::{BoxFuture, Error, Failure};
-use kotoba_txn::{Plan, PropertySet};
 
+pub use self::plan::{CommitContext, CommitPlan, CommitRules};
 use crate::{
     Transaction,
     errors::failure,
@@ -76,13 +73,6 @@ pub struct PreparedWrites {
     pub memory: Reservation,
 }
 
-/// What a coordinator needs.
-pub struct CommitPlan {
-    pub plan: Plan<Write, Seen>,
-    pub reads: Arc<Reads>,
-    pub properties: PropertySet,
-}
-
 impl Transaction {
     /// Ends the statements. Returns whether there is anything to commit.
     pub async fn finish(&mut self, skips_unchanged_writes: bool) -> Result<bool, CommitError> {
@@ -120,7 +110,7 @@ impl Transaction {
     pub async fn plan(
         &mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
-        header: &CommitHeader,
+        header: CommitHeader,
     ) -> Result<CommitPlan, ClusterError> {
         self.make_deferred_reads().await?;
         self.widen_unique_reads(Some(header.version));
@@ -129,13 +119,15 @@ impl Transaction {
             writes.iter().max_by_key(|(_, writes)| writes.len()).expect("there is a partition with writes");
         let (properties, empty) =
             (self.supervisor.properties().get(), Reads::new(self.supervisor.pool(), 0, self.options.level));
-        let plan = Plan {
+        let context = CommitContext {
             attempt: self.attempt(),
-            from: self.timestamp(),
-            primary: primary.group(),
-            reads: self.reads.within(primary, &properties),
-            writes: writes.into_iter().map(|(partition, writes)| (partition.group(), writes)).collect(),
+            start: self.timestamp(),
+            append_counts: self.snapshot().append_counts(),
+            header,
+            reads: Arc::new(std::mem::replace(&mut self.reads, empty)),
+            properties,
         };
-        Ok(CommitPlan { plan, reads: Arc::new(std::mem::replace(&mut self.reads, empty)), properties })
+        let writes = writes.into_iter().map(|(partition, writes)| (partition.group(), writes));
+        Ok(CommitPlan::new(context, primary, writes.collect()))
     }
 }

@@ -60,6 +60,9 @@ pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(
         publish(cluster).await?;
     }
     let violation = cluster.first_violation(rule).await?;
+    if mutant!(M420) {
+        publish(cluster).await?;
+    }
     let deciding = cluster.change_catalogue(|catalogue| match violation {
         Some(_) => catalogue.remove(|known| known == rule),
         None => {

@@ -17,11 +17,8 @@ use kotoba_consensus::{
 };
 use kotoba_graph::mvcc::CLOSED;
 use kotoba_isolation::{Locality, ReadSnapshot, projection::ProjectionSnapshot};
-use kotoba_query::Failure;
-use kotoba_rpc::{
-    error::TOO_STALE,
-    types::{QueryOptions, ReadLevel},
-};
+use kotoba_node::routing::Router;
+use kotoba_rpc::types::{QueryOptions, ReadLevel};
 use kotoba_runtime::clock;
 use kotoba_txn::{SafeTimestamp, Timestamp};
 use tokio::{
@@ -29,13 +26,13 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{
-    Transaction, TransactionManager, statement::options::BeginOptions, supervision::activity::Activity,
+use crate::{
+    commit::proposal::Proposer, projection::ProjectionService, read::transport::ReadService,
+    timestamp::client::TimestampClient,
 };
 
-/// How long a reader waits for a round, and then for a timestamp of its own.
+/// How long a reader waits for a round.
 const ROUND_WAIT: Duration = Duration::from_secs(2);
-const TIMESTAMP_WAIT: Duration = Duration::from_secs(1);
 /// How long after the last weak read the rounds go on.
 const DEMAND: Duration = Duration::from_secs(5);
 /// The age up to which a projection behind the safe timestamp is preferred to it.
@@ -43,8 +40,13 @@ const PROJECTION_AGE_MAX: Duration = Duration::from_secs(1);
 /// How often readers look at the local replicas, at most.
 const REFRESH: Duration = Duration::from_millis(10);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ClosingService {
+    router: Arc<Router>,
+    timestamps: Arc<TimestampClient>,
+    proposer: Arc<Proposer>,
+    reads: Arc<ReadService>,
+    projection: Arc<ProjectionService>,
     /// Readers that wait are told when a round has made progress.
     state: watch::Sender<State>,
     /// Starts the next round at once.
@@ -75,20 +77,11 @@ impl State {
     }
 }
 
-impl ClosingService {
-    pub(super) fn start(transactions: &Arc<TransactionManager>) {
-        kotoba_runtime::spawn(rounds::run(
-            Arc::downgrade(transactions),
-            Arc::clone(&transactions.closing.wanted),
-        ));
-    }
-
-    /// Changes the state without waking readers.
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut result = None;
-        self.state.send_if_modified(|state| result.replace(change(state)).is_some());
-        result.expect("the change has run")
-    }
+/// What a weak reader begins with.
+pub(super) struct WeakSnapshot {
+    pub(super) snapshot: ReadSnapshot,
+    pub(super) projection: Option<Arc<ProjectionSnapshot>>,
+    pub(super) age: Option<Duration>,
 }
 
 /// The best snapshot that the node has.
@@ -100,38 +93,44 @@ struct Candidate {
     age: Option<Duration>,
 }
 
-impl TransactionManager {
-    /// Begins a session or eventual transaction.
-    pub(super) async fn begin_weak(
-        self: &Arc<Self>,
-        activity: &Arc<Activity>,
-        terms: BeginOptions,
-    ) -> Result<Transaction, Failure> {
-        let options = terms.query_options();
-        if !self.has_closed_timestamps() {
-            return Box::pin(self.begin_strong(activity, terms, None)).await;
-        }
-        let Some(Candidate { timestamp, is_closed, projection, age }) = self.await_candidate(&options).await
-        else {
-            // A large commit holds the safe timestamp back, and no strong reader.
-            let wait = if self.is_isolated() { Duration::ZERO } else { TIMESTAMP_WAIT };
-            let strong = timeout(wait, Box::pin(self.begin_strong(activity, terms, None))).await;
-            return strong.unwrap_or_else(|_| Err(too_stale(&options)));
-        };
-        self.closing.update(|state| state.served = state.served.max(timestamp));
+impl ClosingService {
+    pub(super) fn new(
+        router: Arc<Router>,
+        timestamps: Arc<TimestampClient>,
+        proposer: Arc<Proposer>,
+        reads: Arc<ReadService>,
+        projection: Arc<ProjectionService>,
+    ) -> Self {
+        let (state, wanted) = Default::default();
+        Self { router, timestamps, proposer, reads, projection, state, wanted }
+    }
+
+    pub(super) fn start(self: &Arc<Self>) {
+        kotoba_runtime::spawn(rounds::run(Arc::downgrade(self), Arc::clone(&self.wanted)));
+    }
+
+    /// Changes the state without waking readers.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = None;
+        self.state.send_if_modified(|state| result.replace(change(state)).is_some());
+        result.expect("the change has run")
+    }
+
+    /// The snapshot for a session or eventual transaction, if the node has one that is good enough.
+    pub(super) async fn weak_snapshot(&self, options: &QueryOptions) -> Option<WeakSnapshot> {
+        let Candidate { timestamp, is_closed, projection, age } = self.await_candidate(options).await?;
+        self.update(|state| state.served = state.served.max(timestamp));
         self.router.handle.shared.metrics.weak_reads.inc();
         let snapshot = if is_closed {
             ReadSnapshot::admitted(timestamp, self.closed_everywhere(), Locality::Closed)
         } else {
             ReadSnapshot::at(timestamp)
         };
-        let mut reader = Transaction { staleness: age, ..self.reader(activity, snapshot) };
-        projection.inspect(|projection| reader.core.offer_projection(projection, false));
-        Ok(reader)
+        Some(WeakSnapshot { snapshot, projection, age })
     }
 
     /// Whether the node would answer a weak read now.
-    pub async fn serves(&self, options: &QueryOptions) -> bool {
+    pub(super) async fn serves(&self, options: &QueryOptions) -> bool {
         if !self.has_closed_timestamps() {
             return self.router.is_alone();
         }
@@ -142,14 +141,13 @@ impl TransactionManager {
     }
 
     /// A lone node is its own majority, and earlier feature levels have no change rows.
-    fn has_closed_timestamps(&self) -> bool {
+    pub(super) fn has_closed_timestamps(&self) -> bool {
         self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS && !self.router.is_alone()
     }
 
     async fn await_candidate(&self, options: &QueryOptions) -> Option<Candidate> {
-        let closing = &self.closing;
         self.refresh_safe_timestamp();
-        let (was_in_demand, is_partial) = closing.update(|state| {
+        let (was_in_demand, is_partial) = self.update(|state| {
             let was_in_demand = state.is_in_demand();
             state.last_reader = Some(Instant::now());
             state.tightest_bound =
@@ -157,7 +155,7 @@ impl TransactionManager {
             (was_in_demand, state.is_partial)
         });
         if !was_in_demand {
-            closing.wanted.notify_one();
+            self.wanted.notify_one();
         }
         // Only rounds tell how far other nodes' replicas have come.
         let is_outdated = is_partial && !was_in_demand;
@@ -169,13 +167,12 @@ impl TransactionManager {
     }
 
     async fn await_round(&self, options: &QueryOptions, awaits_end: bool) -> Option<Candidate> {
-        let closing = &self.closing;
-        let mut progress = closing.state.subscribe();
-        let round = closing.update(|state| {
+        let mut progress = self.state.subscribe();
+        let round = self.update(|state| {
             state.awaited = state.begun + 1;
             state.awaited
         });
-        closing.wanted.notify_one();
+        self.wanted.notify_one();
         let waiting = async {
             while progress.changed().await.is_ok() && progress.borrow().ended < round {
                 if let Some(candidate) = self.candidate(options).filter(|_| !awaits_end) {
@@ -189,7 +186,7 @@ impl TransactionManager {
 
     fn candidate(&self, options: &QueryOptions) -> Option<Candidate> {
         let (projection, is_isolated) = (self.projection.latest(), self.is_isolated());
-        let state = self.closing.state.borrow();
+        let state = self.state.borrow();
         let (safe, is_cut_off) = (state.safe.get(), is_isolated || state.has_failed);
         let of = |projection: Option<Arc<ProjectionSnapshot>>| {
             let (from, through) =
@@ -223,14 +220,14 @@ impl TransactionManager {
 
     /// Takes in what the local replicas have applied.
     fn refresh_safe_timestamp(&self) {
-        let is_due = self.closing.update(|state| {
+        let is_due = self.update(|state| {
             let is_due = state.refreshed_at.is_none_or(|at| at.elapsed() >= REFRESH);
             is_due.then(|| state.refreshed_at = Some(Instant::now())).is_some()
         });
         if is_due {
             let closed: Vec<_> =
                 self.router.partitions().map(|partition| self.closed_here(partition)).collect();
-            self.closing.update(|state| {
+            self.update(|state| {
                 state.is_partial = closed.contains(&None);
                 state.safe.on_closed(closed);
             });
@@ -238,7 +235,7 @@ impl TransactionManager {
     }
 
     pub(super) fn safe_timestamp(&self) -> Timestamp {
-        self.closing.state.borrow().safe.get()
+        self.state.borrow().safe.get()
     }
 
     /// The admission indexes of a reader at or below the safe timestamp.
@@ -248,22 +245,7 @@ impl TransactionManager {
         admitted
     }
 
-    fn is_isolated(&self) -> bool {
+    pub(super) fn is_isolated(&self) -> bool {
         self.router.handle.shared.health.borrow().sick.get(&self.router.peer()) == Some(&Sickness::Isolated)
     }
-}
-
-fn too_stale(options: &QueryOptions) -> Failure {
-    let lacking = match (options.max_staleness, options.level) {
-        (Some(bound), ReadLevel::Session) => {
-            format!(" that includes the bookmarks and is at most {} ms old", bound.as_millis())
-        }
-        (Some(bound), _) => format!(" that is at most {} ms old", bound.as_millis()),
-        (None, ReadLevel::Session) => " that includes the bookmarks".to_owned(),
-        (None, _) => String::new(),
-    };
-    let message = format!(
-        "This node has no snapshot{lacking}, and reaches no majority to get one: try again, ask another node, or accept an older answer."
-    );
-    Failure { code: TOO_STALE, message }
 }

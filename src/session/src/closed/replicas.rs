@@ -7,13 +7,13 @@ use kotoba_consensus::placement::PartitionId;
 use kotoba_isolation::projection::RoundAdmission;
 use kotoba_txn::Timestamp;
 
+use super::ClosingService;
 use crate::{
-    TransactionManager,
     calls::{self, Call, Reply},
     read::transport::ADMISSION,
 };
 
-impl TransactionManager {
+impl ClosingService {
     /// Admits a round without a fence. At or below the safe timestamp that needs no leader.
     pub(crate) async fn admit_any_round(&self, timestamp: Timestamp, since: Timestamp) -> RoundAdmission {
         match timestamp <= self.safe_timestamp() {
@@ -65,6 +65,6 @@ impl TransactionManager {
             }
         });
         let closed = join_all(asking).await;
-        self.closing.state.send_modify(|state| state.safe.on_closed(closed.into_iter().flatten()));
+        self.state.send_modify(|state| state.safe.on_closed(closed.into_iter().flatten()));
     }
 }

@@ -18,7 +18,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{TransactionManager, backoff};
+use super::ClosingService;
+use crate::backoff;
 
 /// The pause between rounds while weak reads are in demand.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -46,39 +47,39 @@ struct Rounds {
 }
 
 /// Runs rounds, as long as the node runs.
-pub(super) async fn run(weak: Weak<TransactionManager>, wanted: Arc<Notify>) {
+pub(super) async fn run(weak: Weak<ClosingService>, wanted: Arc<Notify>) {
     let (mut rounds, mut due) = (Rounds::default(), Instant::now() + TICK);
     loop {
         // Either ends the pause.
         let _ = timeout(left(due), wanted.notified()).await;
-        let Some(manager) = weak.upgrade() else { return };
-        let is_in_demand = manager.closing.state.borrow().is_in_demand();
-        if manager.has_closed_timestamps()
-            && if is_in_demand { !rounds.can_skip(&manager) } else { rounds.is_overdue(&manager) }
+        let Some(closing) = weak.upgrade() else { return };
+        let is_in_demand = closing.state.borrow().is_in_demand();
+        if closing.has_closed_timestamps()
+            && if is_in_demand { !rounds.can_skip(&closing) } else { rounds.is_overdue(&closing) }
         {
             // A stopped node must not be kept alive by retries.
             tokio::select! {
                 biased;
-                () = Box::pin(rounds.run_one(&manager, is_in_demand)) => {}
-                () = manager.router.handle.commands.closed() => return,
+                () = Box::pin(rounds.run_one(&closing, is_in_demand)) => {}
+                () = closing.router.handle.commands.closed() => return,
             }
         }
-        due = if is_in_demand { Instant::now() + INTERVAL } else { manager.router.peers.next_tick(TICK) };
+        due = if is_in_demand { Instant::now() + INTERVAL } else { closing.router.peers.next_tick(TICK) };
     }
 }
 
 impl Rounds {
     /// Whether a partition that this node leads has had a version above the closed timestamps for too long. Any node's round ends
     /// that, so mostly only the first leader that notices runs one.
-    fn is_overdue(&mut self, manager: &TransactionManager) -> bool {
-        let (reads, routing) = (&manager.router.reads, &manager.router.routing);
+    fn is_overdue(&mut self, closing: &ClosingService) -> bool {
+        let (reads, routing) = (&closing.router.reads, &closing.router.routing);
         let versions = Some(reads.versions_written());
         // A cluster without transactions does not depend on the oracle.
-        if versions == self.versions && self.failures == 0 || manager.router.known() == Timestamp::ZERO {
+        if versions == self.versions && self.failures == 0 || closing.router.known() == Timestamp::ZERO {
             return false;
         }
-        let led = || manager.router.partitions().filter(|partition| routing.leads(partition.group()));
-        let Some(closed) = led().filter_map(|partition| manager.closed_here(partition)).min() else {
+        let led = || closing.router.partitions().filter(|partition| routing.leads(partition.group()));
+        let Some(closed) = led().filter_map(|partition| closing.closed_here(partition)).min() else {
             return false;
         };
         if self.failures == 0 {
@@ -94,47 +95,46 @@ impl Rounds {
     }
 
     /// Whether a round would only renew an age that is low enough for all readers.
-    fn can_skip(&self, manager: &TransactionManager) -> bool {
-        let state = manager.closing.state.borrow();
+    fn can_skip(&self, closing: &ClosingService) -> bool {
+        let state = closing.state.borrow();
         let pause = state.tightest_bound.map_or(QUIET_INTERVAL, |bound| QUIET_INTERVAL.min(bound / 4));
         let is_quiet = |(began, versions): (Instant, u64)| {
-            began.elapsed() < pause && versions == manager.router.reads.versions_written()
+            began.elapsed() < pause && versions == closing.router.reads.versions_written()
         };
         state.awaited <= state.begun && self.quiet.is_some_and(is_quiet)
     }
 
-    async fn run_one(&mut self, manager: &TransactionManager, is_in_demand: bool) {
-        let closing = &manager.closing;
+    async fn run_one(&mut self, closing: &ClosingService, is_in_demand: bool) {
         closing.update(|state| state.begun += 1);
-        let closed = timeout(ROUND_MAX, self.close(manager, is_in_demand)).await;
+        let closed = timeout(ROUND_MAX, self.close(closing, is_in_demand)).await;
         let has_failed = !matches!(closed, Ok(Ok(())));
         self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
-        if is_in_demand && (has_failed || manager.safe_timestamp() < self.advanced) {
-            manager.poll_closed().await;
+        if is_in_demand && (has_failed || closing.safe_timestamp() < self.advanced) {
+            closing.poll_closed().await;
         }
         closing.state.send_modify(|state| (state.ended, state.has_failed) = (state.begun, has_failed));
     }
 
-    async fn close(&mut self, manager: &TransactionManager, is_in_demand: bool) -> Result<(), ClusterError> {
-        let (closing, until, began) = (&manager.closing, Instant::now() + ROUND_MAX, clock::now());
-        let quiet = (Instant::now(), manager.router.reads.versions_written());
+    async fn close(&mut self, closing: &ClosingService, is_in_demand: bool) -> Result<(), ClusterError> {
+        let (until, began) = (Instant::now() + ROUND_MAX, clock::now());
+        let quiet = (Instant::now(), closing.router.reads.versions_written());
         self.quiet = None;
-        let timestamp = manager.timestamps.allocate_timestamp(until).await?;
+        let timestamp = closing.timestamps.allocate_timestamp(until).await?;
         closing.update(|state| state.safe.on_round(timestamp, began));
-        if is_in_demand && self.is_unchanged(manager, timestamp).await {
+        if is_in_demand && self.is_unchanged(closing, timestamp).await {
             self.quiet = Some(quiet);
             return Ok(());
         }
-        manager.router.handle.shared.metrics.closing_rounds.inc();
+        closing.router.handle.shared.metrics.closing_rounds.inc();
         let advance = Entry::Advance(timestamp);
         let advancing = join_all(
-            manager
+            closing
                 .router
                 .partitions()
-                .map(|partition| manager.proposer.propose_once(partition, &advance, until)),
+                .map(|partition| closing.proposer.propose_once(partition, &advance, until)),
         );
         let following = async {
-            let has_followed = is_in_demand && manager.projection.follow(timestamp).await;
+            let has_followed = is_in_demand && closing.projection.follow(timestamp).await;
             closing.state.send_modify(|_| ());
             has_followed
         };
@@ -143,24 +143,24 @@ impl Rounds {
         self.advanced = timestamp;
         if !has_followed && closing.update(|state| state.awaited >= state.begun) {
             // The reader takes a timestamp of its own if this is not enough.
-            let _ = timeout(left(until) / 2, manager.await_closed(timestamp)).await;
+            let _ = timeout(left(until) / 2, closing.await_closed(timestamp)).await;
         }
         Ok(())
     }
 
     /// Whether nothing was written since all partitions were last closed. Then that snapshot is still the latest.
-    async fn is_unchanged(&self, manager: &TransactionManager, timestamp: Timestamp) -> bool {
-        let (since, reads) = (self.advanced.max(manager.safe_timestamp()), &manager.router.reads);
-        let mut held = manager.router.partitions().filter(|partition| manager.router.holds(*partition));
+    async fn is_unchanged(&self, closing: &ClosingService, timestamp: Timestamp) -> bool {
+        let (since, reads) = (self.advanced.max(closing.safe_timestamp()), &closing.router.reads);
+        let mut held = closing.router.partitions().filter(|partition| closing.router.holds(*partition));
         if since == Timestamp::ZERO || held.any(|partition| reads.newest_version(partition) >= Some(since)) {
             return false;
         }
-        let changed = manager.reads.admit_round(timestamp, since, None).await.changed.len();
-        manager.closing.update(|state| state.safe.on_admitted(since, timestamp, changed))
+        let changed = closing.reads.admit_round(timestamp, since, None).await.changed.len();
+        closing.update(|state| state.safe.on_admitted(since, timestamp, changed))
     }
 }
 
-impl TransactionManager {
+impl ClosingService {
     /// Waits until the safe timestamp has followed the clocks.
     async fn await_closed(&self, timestamp: Timestamp) {
         let (handle, began) = (&self.router.handle, Instant::now());

@@ -10,10 +10,10 @@ use std::{
 use kotoba_base::limits::TRANSACTION_BYTES_MAX;
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{guard::CommitHeader, transaction::Write};
-use kotoba_isolation::commit::{CommitError, CommitPlan, PreparedWrites};
+use kotoba_isolation::commit::{CommitError, PreparedWrites};
 use kotoba_query::Monitor as _;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_txn::{Timestamp, WriteScope};
+use kotoba_txn::Timestamp;
 
 use super::{proposal::Committer, two_phase::TwoPhaseCommit};
 use crate::{Transaction, effects::DeferredChange};
@@ -45,7 +45,7 @@ impl Transaction {
             activity.reopen();
         }
         committed?;
-        manager.await_catch_up(writes).await;
+        manager.projection.await_catch_up(writes).await;
         Ok(())
     }
 
@@ -86,7 +86,7 @@ impl Transaction {
     pub(crate) async fn commit_writes(
         mut self,
         writes: BTreeMap<PartitionId, Vec<Write>>,
-        terms: CommitHeader,
+        header: CommitHeader,
         user: String,
     ) -> Result<(), ClusterError> {
         if writes.is_empty() {
@@ -105,40 +105,30 @@ impl Transaction {
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
             }
         }
-        let is_of_edges = writes.values().flatten().all(|write| write.place.is_of_edge());
-        let changes = if is_of_edges { WriteScope::Edges } else { WriteScope::All };
-        let CommitPlan { mut plan, reads, properties } = self.core.plan(writes, &terms).await?;
+        let is_batch = header.operations.len() > 1;
+        let plan = self.core.plan(writes, header).await?;
         let mut committer = Committer::default();
         if self.manager.router.has_commit_ids() {
-            let is_one_entry =
-                plan.writes.len() == 1 && (plan.reads.is_some() || self.manager.router.is_alone());
-            let is_late = is_one_entry && self.began.elapsed() > TIMESTAMP_AGE_MAX;
+            let is_late = self.began.elapsed() > TIMESTAMP_AGE_MAX
+                && plan.may_use_clock(self.manager.router.is_alone());
             let known = if is_late {
                 Box::pin(self.manager.timestamps.recent_timestamp(TIMESTAMP_AGE_MAX)).await
             } else {
                 Timestamp::ZERO
             };
-            committer = Committer { user, known, is_batch: terms.operations.len() > 1 };
+            committer = Committer { user, known, is_batch };
         }
-        if let Some(timestamp) =
-            self.commit_on_single_node(&plan, &reads, &terms, &committer, changes).await?
-        {
+        if let Some(timestamp) = self.commit_on_single_node(&plan, &committer).await? {
             self.on_committed(timestamp);
             return Ok(());
         }
-        if plan.reads.is_none() {
-            plan.reads = reads
-                .partial(&plan.writes, &properties)
-                .filter(|_| self.manager.one_phase_backoff.allows_attempt());
-        }
+        let (plan, rules) = plan.coordinate(|| self.manager.one_phase_backoff.allows_attempt());
+        let reads = Arc::clone(rules.reads());
         let commit = TwoPhaseCommit {
             manager: Arc::clone(&self.manager),
             activity: Arc::downgrade(&self.activity),
-            terms,
+            rules,
             committer,
-            changes,
-            reads: Arc::clone(&reads),
-            properties,
         };
         let committed = commit.run(plan, can_stage).await;
         self.report_commit(

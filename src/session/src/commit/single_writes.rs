@@ -162,7 +162,7 @@ impl TransactionManager {
         batch.retain(|waiting| !waiting.reply.is_closed());
         let mut transaction = self.begin().await?;
         transaction.core.expect_writes();
-        let catalogue = self.catalogue()?;
+        let catalogue = self.schema.catalogue()?;
         let refusals = transaction.refusals(&catalogue, batch).await?;
         let (mut writes, mut operations) = (Vec::new(), Vec::new());
         for (waiting, refusal) in std::mem::take(batch).into_iter().zip(refusals) {

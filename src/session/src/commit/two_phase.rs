@@ -11,14 +11,9 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use kotoba_consensus::raft::GroupId;
-use kotoba_graph::{
-    guard::CommitHeader,
-    transaction::{Seen, Write, staging},
-};
+use kotoba_graph::transaction::{Seen, Write, staging};
 use kotoba_isolation::{
-    errors::conflict,
-    memory::LARGE_ENCODED_BYTES,
-    read_set::{Reads, validation::Validator},
+    commit::CommitRules, errors::conflict, memory::LARGE_ENCODED_BYTES, read_set::validation::Validator,
     reader::partition_of,
 };
 use kotoba_node::{
@@ -27,9 +22,7 @@ use kotoba_node::{
 };
 use kotoba_rpc::error::{ClusterError, Effect, ErrorCode};
 use kotoba_runtime::sleep_until;
-use kotoba_txn::{
-    Attempt, Coordinator, Entry, Outcome, Output, Plan, PropertySet, Request, Timestamp, WriteScope,
-};
+use kotoba_txn::{Attempt, Coordinator, Entry, Outcome, Output, Plan, Request, Timestamp};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
@@ -51,11 +44,8 @@ pub(crate) struct TwoPhaseCommit {
     pub(crate) manager: Arc<TransactionManager>,
     /// Weak: the transaction and its advisory lock end with their client, not with the cleanup.
     pub(crate) activity: Weak<Activity>,
-    pub(crate) terms: CommitHeader,
+    pub(crate) rules: CommitRules,
     pub(crate) committer: Committer,
-    pub(crate) changes: WriteScope,
-    pub(crate) reads: Arc<Reads>,
-    pub(crate) properties: PropertySet,
 }
 
 /// The result of one of the coordinator's outputs.
@@ -77,8 +67,8 @@ impl TwoPhaseCommit {
             })
             .await;
             drop(work);
-            if self.reads.size() > bound!(UNRENEWED_ENTITIES_MAX, 4) {
-                self.manager.scheduler.discard(self.reads);
+            if self.rules.reads().size() > bound!(UNRENEWED_ENTITIES_MAX, 4) {
+                self.manager.scheduler.discard(self.rules);
             }
         });
         result
@@ -92,10 +82,10 @@ impl TwoPhaseCommit {
         can_stage: bool,
         answer: &mut (dyn FnMut(CommitResult) + Send),
     ) {
-        let (attempt, primary, start_ts) = (plan.attempt, plan.primary, plan.from);
+        let (attempt, primary) = (plan.attempt, plan.primary);
         let bytes: usize = plan.writes.values().flatten().map(Write::size).sum();
-        let is_long =
-            bytes > bound!(UNRENEWED_BYTES_MAX, 300) || self.reads.size() > bound!(UNRENEWED_ENTITIES_MAX, 4);
+        let is_long = bytes > bound!(UNRENEWED_BYTES_MAX, 300)
+            || self.rules.reads().size() > bound!(UNRENEWED_ENTITIES_MAX, 4);
         // A short read set can still take many rounds to validate, if much was written since the start.
         let has_validated_more = AtomicBool::new(false);
         let is_large = can_stage && bytes > staging().window_bytes;
@@ -132,10 +122,8 @@ impl TwoPhaseCommit {
                     Output::Validate(at) => {
                         stalled_at = None;
                         let on_round = || has_validated_more.store(true, Relaxed);
-                        let validating = Step::Validation.run(
-                            primary,
-                            self.validate(attempt, start_ts, at, coordinator.validated_by_entry(), on_round),
-                        );
+                        let validating = Step::Validation
+                            .run(primary, self.validate(at, coordinator.validated_by_entry(), on_round));
                         in_flight.push(async { Ok(Completion::Validation(validating.await)) }.boxed());
                     }
                     Output::Answer(decision) if !std::mem::replace(&mut is_answered, true) => {
@@ -189,15 +177,14 @@ impl TwoPhaseCommit {
 
     async fn validate(
         &self,
-        attempt: Attempt,
-        start_ts: Timestamp,
+
         commit_ts: Timestamp,
         skipped: Option<GroupId>,
         on_round: impl Fn(),
     ) -> Result<bool, ClusterError> {
         let activity = self.manager.internal_activity();
-        let mut reader = Validator::new(&*self.manager, &*activity, commit_ts, Some(attempt));
-        self.reads.validate(start_ts, &self.properties, skipped, &mut reader, on_round).await
+        let mut reader = Validator::new(&*self.manager, &*activity, commit_ts, Some(self.rules.attempt()));
+        self.rules.validate(skipped, &mut reader, on_round).await
     }
 
     /// Returns the interval whose next tick an entry waits for.
@@ -236,24 +223,19 @@ impl TwoPhaseCommit {
             Some(turn) => turn,
             None => manager.proposer.turn(until).await?,
         };
-        let changes = if entry.ends_another(attempt) { WriteScope::All } else { self.changes };
-        let terms = match entry.is_commit() {
-            true => self.terms.clone(),
-            false => CommitHeader { version: self.terms.version, operations: Vec::new() },
-        };
+        let (header, scope) = (self.rules.header_of(&entry), self.rules.scope_of(&entry));
         let committer = if entry.writes().is_empty() { Committer::default() } else { self.committer.clone() };
         let is_slow_to_encode = entry.writes().iter().map(Write::size).sum::<usize>() > LARGE_ENCODED_BYTES;
         let is_optimistic = matches!(entry, Entry::OnePhaseAt { .. });
         let (session, step) = (turn.session(), Step::of(&entry));
         let is_renewal = matches!(entry, Entry::Renew { .. });
         let bytes = manager
-            .step(is_slow_to_encode, move || committer.before(terms.before(in_session(&session, &entry))))
+            .step(is_slow_to_encode, move || committer.before(header.before(in_session(&session, &entry))))
             .await?;
         if matches!(step, Step::Commit | Step::OnePhaseCommit) {
             probe::trace(Event::Proposed { attempt, entry: &bytes });
         }
-        let outcome =
-            step.run(to, manager.proposer.propose(partition_of(to)?, bytes, changes, until)).await?;
+        let outcome = step.run(to, manager.proposer.propose(partition_of(to)?, bytes, scope, until)).await?;
         if is_optimistic {
             manager.one_phase_backoff.record(outcome != Outcome::Inconclusive);
         }

@@ -11,8 +11,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::LockRequest;
-use crate::{TransactionManager, locks::resolver::lock_timeout, supervision::activity::Activity};
+use super::{LockRequest, LockService};
+use crate::{locks::resolver::lock_timeout, supervision::activity::Activity};
 
 /// After this long a waiter goes on without its lock, so that a holder which never ends blocks nobody for ever.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ struct Acquisition {
     granted: oneshot::Sender<bool>,
 }
 
-impl TransactionManager {
+impl LockService {
     /// Waits for the lock on a footprint, which replaces the activity's earlier one. Returns whether its snapshot is probably
     /// stale. Without a lock table the transaction goes on at once.
     pub(super) async fn lock(
@@ -71,19 +71,19 @@ impl TransactionManager {
                         activity.contention.work_begun.load(Relaxed) != before || activity.is_committing()
                     });
                     if is_working {
-                        self.send_lock_request(LockRequest::Renew(owner)).await;
+                        self.send(LockRequest::Renew(owner)).await;
                     }
                 }
             }
         }
-        self.send_lock_request(LockRequest::Release(owner)).await;
+        self.send(LockRequest::Release(owner)).await;
     }
 
     async fn acquire(&self, owner: Attempt, Acquisition { footprint, is_retry, granted }: Acquisition) {
         let until = Instant::now() + WAIT_MAX;
         let is_stale = loop {
             let request = LockRequest::Acquire { owner, footprint: footprint.clone(), is_retry };
-            match self.send_lock_request(request).await {
+            match self.send(request).await {
                 Some(LockStatus::Waiting) if Instant::now() < until && !granted.is_closed() => {}
                 Some(LockStatus::Granted { is_stale }) => break is_stale,
                 Some(LockStatus::Waiting) | None => break false,

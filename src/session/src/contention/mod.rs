@@ -23,8 +23,8 @@ use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Footprint};
 
 use self::lease::Lease;
-pub(super) use self::service::{LockRequest, LockService, read_hot_keys, write_hot_keys};
-use super::{Transaction, TransactionManager, supervision::activity::Activity};
+pub(super) use self::service::{LockRequest, LockService, LockState, read_hot_keys, write_hot_keys};
+use super::{Transaction, supervision::activity::Activity};
 
 /// A transaction that loses a conflict after this long would probably lose the next one too.
 const LONG_TRANSACTION: Duration = Duration::from_millis(250);
@@ -74,7 +74,7 @@ impl Contention {
     }
 }
 
-impl TransactionManager {
+impl LockService {
     /// Queues for the footprint of the attempt that lost a conflict, if one did.
     pub(super) async fn lock_for_retry(self: &Arc<Self>, activity: &Arc<Activity>) {
         let lost = activity.contention.state().lost.take();
@@ -92,7 +92,7 @@ impl Transaction {
     pub(super) async fn lock_for_commit(&mut self) -> Result<(), ClusterError> {
         let Some(footprint) = self.hot_footprint() else { return Ok(()) };
         let is_stale =
-            Box::pin(self.manager.lock(&self.activity, self.core.attempt(), footprint, false)).await;
+            Box::pin(self.manager.locks.lock(&self.activity, self.core.attempt(), footprint, false)).await;
         if is_stale && self.core.is_autocommit() { Err(conflict()) } else { Ok(()) }
     }
 
@@ -119,8 +119,8 @@ impl Transaction {
         self.activity.contention.state().lost = Some((self.core.attempt(), footprint.clone()));
         let has_several_statements = !self.core.is_autocommit() && self.core.statements() > 1;
         let report = LockRequest::Report { footprint, elapsed: self.began.elapsed(), has_several_statements };
-        let manager = Arc::clone(&self.manager);
-        kotoba_runtime::spawn(async move { manager.send_lock_request(report).await });
+        let locks = Arc::clone(&self.manager.locks);
+        kotoba_runtime::spawn(async move { locks.send(report).await });
     }
 
     /// The footprint to lock, if the transaction has no lock and has touched a hot key.

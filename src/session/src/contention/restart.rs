@@ -59,7 +59,7 @@ impl Transaction {
         let Some(footprint) = self.hot_footprint() else { return Ok(Some(buffer)) };
         drop(buffer);
         self.core.undo_statement(reads);
-        self.manager.lock(&activity, self.core.attempt(), footprint.clone(), false).await;
+        self.manager.locks.lock(&activity, self.core.attempt(), footprint.clone(), false).await;
         self.refresh_snapshot(footprint).await.map_err(failure)?;
         self.expect_statements();
         self.core.attach_projection(statement).await?;

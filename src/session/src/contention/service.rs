@@ -8,7 +8,7 @@ use std::{
 
 use kotoba_consensus::raft::GroupId;
 use kotoba_isolation::footprint::ConflictRate;
-use kotoba_node::routing::Route;
+use kotoba_node::routing::{Route, Router};
 use kotoba_txn::{Attempt, Footprint, HotKeys, LockStatus, LockTable};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -18,8 +18,9 @@ use tokio::{
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::{
-    TransactionManager, commit::proposal::ANSWER, locks::resolver::lock_timeout,
-    read::pushdown::RemoteRequest,
+    commit::proposal::ANSWER,
+    locks::resolver::{IntentResolver, lock_timeout},
+    read::{pushdown::RemoteRequest, transport::ReadService},
 };
 
 /// The metadata of a timestamp's response. The released message can get no new field.
@@ -36,28 +37,31 @@ pub(crate) enum LockRequest {
     Release(Attempt),
 }
 
-/// A node's part in advisory locking.
+/// The lock table and the hot keys, which travel with timestamps.
 #[derive(Debug)]
-pub(crate) struct LockService {
+pub(crate) struct LockState {
     /// In use while this node leads the meta group.
     table: Mutex<LockTable>,
     epoch: Instant,
-    released: Notify,
     /// As of the latest timestamp that this node got. `None` if there are none, which is usual.
     hot: Mutex<Option<Arc<HotKeys>>>,
-    pub(super) residual_conflicts: ConflictRate,
 }
 
-impl Default for LockService {
+impl Default for LockState {
     fn default() -> Self {
-        Self {
-            table: Mutex::default(),
-            epoch: Instant::now(),
-            released: Notify::new(),
-            hot: Mutex::default(),
-            residual_conflicts: ConflictRate::default(),
-        }
+        Self { table: Mutex::default(), epoch: Instant::now(), hot: Mutex::default() }
     }
+}
+
+/// Sends requests to the lock table, and serves them.
+#[derive(Debug)]
+pub(crate) struct LockService {
+    router: Arc<Router>,
+    reads: Arc<ReadService>,
+    intents: Arc<IntentResolver>,
+    state: Arc<LockState>,
+    released: Notify,
+    pub(super) residual_conflicts: ConflictRate,
 }
 
 /// Adds the hot keys to a timestamp's gRPC response.
@@ -73,7 +77,7 @@ pub(crate) fn read_hot_keys(metadata: &MetadataMap) -> HotKeys {
     bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default()
 }
 
-impl LockService {
+impl LockState {
     /// Takes the hot keys from the local table, after this node has issued a timestamp to itself.
     pub(crate) fn learn_own(&self) {
         let hot = self.table().hot_keys(self.epoch.elapsed());
@@ -94,18 +98,38 @@ impl LockService {
     }
 }
 
-impl TransactionManager {
+impl LockService {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        reads: Arc<ReadService>,
+        intents: Arc<IntentResolver>,
+        state: Arc<LockState>,
+    ) -> Self {
+        Self {
+            router,
+            reads,
+            intents,
+            state,
+            released: Notify::new(),
+            residual_conflicts: ConflictRate::default(),
+        }
+    }
+
+    pub(super) fn hot_keys(&self) -> Option<Arc<HotKeys>> {
+        self.state.hot_keys()
+    }
+
     /// `None`: the request has no status, or the meta group's leader is away or of an earlier version.
-    pub(super) async fn send_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
+    pub(super) async fn send(&self, request: LockRequest) -> Option<LockStatus> {
         match self.router.route(GroupId::META, 0) {
-            Route::Here => self.serve_lock_request(request).await,
-            Route::Peer(peer) => self.send_at_any_level(peer, &RemoteRequest::Lock(request), ANSWER).await?,
+            Route::Here => self.serve(request).await,
+            Route::Peer(peer) => self.reads.send_remote(peer, &RemoteRequest::Lock(request), ANSWER).await?,
             Route::Nobody => None,
         }
     }
 
-    pub(crate) async fn serve_lock_request(&self, request: LockRequest) -> Option<LockStatus> {
-        let (locks, now) = (&self.locks, self.locks.epoch.elapsed());
+    pub(crate) async fn serve(&self, request: LockRequest) -> Option<LockStatus> {
+        let (locks, now) = (&self.state, self.state.epoch.elapsed());
         match request {
             LockRequest::Report { footprint, elapsed, has_several_statements } => {
                 locks.table().report(now, &footprint, elapsed, has_several_statements);
@@ -113,13 +137,13 @@ impl TransactionManager {
             LockRequest::Renew(owner) => locks.table().renew(now, owner),
             LockRequest::Release(owner) => {
                 locks.table().release(owner);
-                locks.released.notify_waiters();
+                self.released.notify_waiters();
             }
             LockRequest::Acquire { owner, footprint, is_retry } => {
                 let has_expired = locks.table().expire(now, |owner| self.intents.lock_timeout(owner));
                 locks.table().request(now, owner, footprint, is_retry);
                 if has_expired {
-                    locks.released.notify_waiters();
+                    self.released.notify_waiters();
                 }
                 let granted = timeout(POLL_MAX.min(lock_timeout() / 4), self.lock_granted(owner)).await;
                 return Some(granted.unwrap_or(LockStatus::Waiting));
@@ -130,8 +154,8 @@ impl TransactionManager {
 
     async fn lock_granted(&self, owner: Attempt) -> LockStatus {
         loop {
-            let released = pin!(self.locks.released.notified());
-            let status = self.locks.table().status(owner);
+            let released = pin!(self.released.notified());
+            let status = self.state.table().status(owner);
             if status != LockStatus::Waiting {
                 return status;
             }

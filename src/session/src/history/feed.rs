@@ -73,7 +73,7 @@ impl TransactionManager {
     ) -> FeedReader {
         let (mut admitted, mut changed) = Default::default();
         if from.timestamp < end {
-            let admission = self.admit_any_round(end, from.timestamp).await;
+            let admission = self.closing.admit_any_round(end, from.timestamp).await;
             (admitted, changed) = (admission.admitted, admission.changed);
         }
         let reader =

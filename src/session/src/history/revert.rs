@@ -106,7 +106,7 @@ impl Transaction {
         scratch.core.expect_writes();
         let rows = Revert::new(&mut scratch, after_unnamed).run(&changes.entities).await?;
         self.record_all_changes();
-        scratch.core.check(&self.manager.schema()?.constraints).await.map(|()| rows)
+        scratch.core.check(&self.manager.schema.current()?.constraints).await.map(|()| rows)
     }
 }
 

@@ -20,11 +20,14 @@ impl TransactionManager {
         if let PointInTime::Position(position) = point
             && position.is_snapshot()
             && position.timestamp > Timestamp::ZERO
-            && self.retention()?.check(position.timestamp, self.safe_timestamp()).is_ok()
-            && self.router.partitions().all(|partition| self.closed_here(partition).is_some())
+            && self.retention()?.check(position.timestamp, self.closing.safe_timestamp()).is_ok()
+            && self.router.partitions().all(|partition| self.closing.closed_here(partition).is_some())
         {
-            let snapshot =
-                ReadSnapshot::admitted(position.timestamp, self.closed_everywhere(), Locality::Closed);
+            let snapshot = ReadSnapshot::admitted(
+                position.timestamp,
+                self.closing.closed_everywhere(),
+                Locality::Closed,
+            );
             return Ok(self.reader(activity, snapshot.historical()));
         }
         Ok(self.reader_at(activity, self.snapshot_at(point).await?))

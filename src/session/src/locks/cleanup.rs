@@ -11,7 +11,7 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::PartitionId, raft::GroupId};
 use kotoba_graph::transaction::Entry;
-use kotoba_isolation::reader::partition_of;
+use kotoba_isolation::recovery;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Holder, LockResolver, Record, Timestamp};
 use tokio::{
@@ -104,22 +104,14 @@ impl IntentResolver {
             }
             sleep(self.lock_timeout(holder.attempt)).await;
         }
-        self.remove(partition, holder, self.router.deadline()).await
+        recovery::abort(self, partition, holder).await
     }
 
     async fn clean_up(&self, partition: PartitionId, leftover: &Leftover) -> Result<(), ClusterError> {
         match *leftover {
             Leftover::Locks(holder) => self.clean_up_locks(partition, holder).await,
             Leftover::Record { attempt, commit_ts, ref secondaries } => {
-                for &secondary in secondaries {
-                    let finished = self
-                        .finish(partition_of(secondary)?, attempt, Some(commit_ts), self.router.deadline())
-                        .await;
-                    if !mutant!(M254) {
-                        finished?;
-                    }
-                }
-                self.resolve(partition, &Entry::Forget(attempt), self.router.deadline()).await
+                recovery::complete(self, partition, attempt, commit_ts, secondaries).await
             }
         }
     }

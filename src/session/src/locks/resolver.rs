@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::future::try_join_all;
 use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_graph::{mvcc::ReadOp, transaction::Entry};
-use kotoba_isolation::reader::partition_of;
+use kotoba_isolation::{reader::partition_of, recovery::PartitionLogs};
 use kotoba_node::{probe::Step, routing::Router};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Attempt, Holder, Outcome, Record, Timestamp};
@@ -71,9 +71,7 @@ impl IntentResolver {
         let until = self.router.deadline();
         let finishing = holders.into_iter().map(|holder| async move {
             match self.record(holder, until).await? {
-                Some(Record::Committed { at, .. }) => {
-                    self.finish(partition, holder.attempt, Some(at), until).await
-                }
+                Some(Record::Committed { at, .. }) => self.finish(partition, holder.attempt, Some(at)).await,
                 Some(Record::Undecided | Record::Renewed { .. }) | None => Ok(()),
             }
         });
@@ -93,49 +91,14 @@ impl IntentResolver {
         Ok(looked.record)
     }
 
-    /// Asks a transaction's primary to abort it, and resolves its intents in this partition as the primary has decided.
-    pub(crate) async fn remove(
-        &self,
-        partition: PartitionId,
-        holder: Holder,
-        until: Instant,
-    ) -> Result<(), ClusterError> {
-        let primary = partition_of(holder.primary)?;
-        let outcome = self
-            .proposer
-            .propose_once(primary, &Entry::Abort(holder.attempt), until)
-            .await
-            .map_err(of_another)?;
-        // At the primary too: the abort has resolved only one page.
-        if let Outcome::Decided(decision) = outcome {
-            self.finish(partition, holder.attempt, decision.filter(|_| !mutant!(M253)), until).await?;
-        }
-        Ok(())
-    }
-
     /// Resolves a transaction's intents in a partition as its primary has decided.
     pub(crate) async fn finish(
         &self,
         partition: PartitionId,
         attempt: Attempt,
         decision: Option<Timestamp>,
-        until: Instant,
     ) -> Result<(), ClusterError> {
-        self.cleanup_schedule.on_intent_met();
-        self.resolve(partition, &Entry::Finish { attempt, decision }, until).await.map_err(of_another)
-    }
-
-    /// Repeats an entry that resolves intents, until its last page.
-    pub(crate) async fn resolve(
-        &self,
-        partition: PartitionId,
-        entry: &Entry,
-        until: Instant,
-    ) -> Result<(), ClusterError> {
-        match self.proposer.propose_once(partition, entry, until).await? {
-            Outcome::Unfinished => self.resolve_many(partition, entry).await,
-            _ => Ok(()),
-        }
+        self.resolve(partition, &Entry::Finish { attempt, decision }).await
     }
 
     /// Like [`Self::resolve`], for a transaction that is known to be large. Pages take turns, and each has its own deadline.
@@ -151,6 +114,22 @@ impl IntentResolver {
             {
                 return Ok(());
             }
+        }
+    }
+}
+
+impl PartitionLogs for IntentResolver {
+    async fn propose(&self, partition: PartitionId, entry: &Entry) -> Result<Outcome, ClusterError> {
+        self.proposer.propose_once(partition, entry, self.router.deadline()).await.map_err(of_another)
+    }
+
+    async fn resolve(&self, partition: PartitionId, entry: &Entry) -> Result<(), ClusterError> {
+        if let Entry::Finish { .. } = entry {
+            self.cleanup_schedule.on_intent_met();
+        }
+        match self.propose(partition, entry).await? {
+            Outcome::Unfinished => self.resolve_many(partition, entry).await.map_err(of_another),
+            _ => Ok(()),
         }
     }
 }

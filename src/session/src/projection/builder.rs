@@ -223,9 +223,9 @@ impl Builder {
         }
         let began = Instant::now();
         let fence_index = fence.as_ref().map(|standing| standing.fence.index());
-        let is_closed = timestamp <= manager.safe_timestamp();
+        let is_closed = timestamp <= manager.closing.safe_timestamp();
         let admission = match is_closed {
-            true => manager.closed_round(timestamp, since.unwrap_or_default()),
+            true => manager.closing.closed_round(timestamp, since.unwrap_or_default()),
             false => manager.reads.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
         };
         let fence = fence.filter(|_| admission.is_fenced_snapshot());
@@ -362,7 +362,7 @@ impl Builder {
         if self.catalogue.replace(version) == Some(version) {
             return Ok(false);
         }
-        let keys = manager.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
+        let keys = manager.schema.catalogue()?.rules.iter().filter_map(Rule::sorted_index).collect();
         self.build_indexes(manager, keys).await
     }
 

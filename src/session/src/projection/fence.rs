@@ -2,13 +2,16 @@
 //! neither the oracle nor the partitions' leaders.
 
 use std::{
-    sync::{Arc, Weak, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use futures_util::future::{join, join_all};
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
-use kotoba_isolation::ReadSnapshot;
+use kotoba_isolation::projection::ProjectionSnapshot;
 use kotoba_node::{
     handle::{Command, fence::FenceCommand},
     routing::Route,
@@ -20,11 +23,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use super::ProjectionService;
 use crate::{
-    Transaction, TransactionManager, backoff,
+    backoff,
     calls::{self, Call, Reply},
     commit::proposal::ANSWER,
-    supervision::activity::Activity,
     timestamp::oracle::log_barrier,
 };
 
@@ -41,17 +44,20 @@ pub(super) struct StandingFence {
     pub(super) voters: Vec<PeerId>,
 }
 
-impl TransactionManager {
-    /// Begins a read-only transaction at the projection's timestamp, if nothing was written since. `after` is from a bookmark.
-    /// A far node may begin one at a fresh timestamp instead.
-    pub(crate) async fn begin_fenced(
-        self: &Arc<Self>,
-        activity: &Arc<Activity>,
-        after: Option<Timestamp>,
-    ) -> Option<Transaction> {
-        let service = &self.projection;
-        if service.status.borrow().fence.is_none() {
-            service.wants_fence.store(true, Relaxed);
+/// Where a reader begins that has checked the fence.
+pub(crate) enum FenceCheck {
+    /// Nothing was written since this snapshot.
+    Holds(Arc<ProjectionSnapshot>),
+    /// A far node has fetched this timestamp beside its check.
+    Lifted(Timestamp),
+}
+
+impl ProjectionService {
+    /// Checks the fence for a read-only transaction. `after` is from a bookmark. `None`: the reader needs a timestamp.
+    /// `turn` counts the node's transactions, and spreads their checks over the voters.
+    pub(crate) async fn read_fenced(&self, after: Option<Timestamp>, turn: &AtomicU64) -> Option<FenceCheck> {
+        if self.status.borrow().fence.is_none() {
+            self.wants_fence.store(true, Relaxed);
             return None;
         }
         // The latest state covers every bookmark that was issued. Only the oracle can refuse another.
@@ -60,7 +66,7 @@ impl TransactionManager {
             return None;
         }
         let (check, round_trip) =
-            (service.quorum_reads.share(self.check_fence()), service.status.borrow().round_trip);
+            (self.quorum_reads.share(self.check_fence(turn)), self.status.borrow().round_trip);
         let spare = async {
             if round_trip < FAR {
                 None
@@ -69,25 +75,22 @@ impl TransactionManager {
             }
         };
         if let (false, spare) = Box::pin(join(check, spare)).await {
-            let timestamp = spare.filter(|spare| after <= Some(*spare))?;
-            return Some(self.reader(activity, ReadSnapshot::at(timestamp)));
+            return spare.filter(|spare| after <= Some(*spare)).map(FenceCheck::Lifted);
         }
-        let snapshot = service.latest()?;
-        let mut reader = self.reader(activity, ReadSnapshot::at(snapshot.through));
-        reader.core.offer_projection(&snapshot, false);
+        let snapshot = self.latest()?;
         self.router.handle.shared.metrics.projection.fenced_reads.inc();
-        Some(reader)
+        Some(FenceCheck::Holds(snapshot))
     }
 
     /// Returns whether the fence stood at the call, and how many nodes were asked. One that has fallen is forgotten.
-    async fn check_fence(&self) -> (bool, u32) {
-        let status = &self.projection.status;
+    async fn check_fence(&self, turn: &AtomicU64) -> (bool, u32) {
+        let status = &self.status;
         let (standing, within) = {
             let status = status.borrow();
             (status.fence.clone(), QUORUM_WAIT + 3 * status.round_trip)
         };
         let Some(standing) = standing else { return (false, 0) };
-        let quorum = self.quorum_of(&standing);
+        let quorum = self.quorum_of(&standing, turn.load(Relaxed));
         let answers = join_all(quorum.iter().map(|peer| self.log_end_at(*peer, within))).await;
         let ends: Vec<_> = answers.iter().flatten().flatten().copied().collect();
         let stands = standing.fence.stands(&ends);
@@ -104,14 +107,12 @@ impl TransactionManager {
 
     /// The voters to ask: healthy ones, in this node's zone first. A voter begins with itself and goes on in order, and other
     /// nodes take turns, so that all are asked equally often.
-    fn quorum_of(&self, standing: &StandingFence) -> Vec<PeerId> {
+    fn quorum_of(&self, standing: &StandingFence, turn: u64) -> Vec<PeerId> {
         let (own, handle, mut voters) = (self.router.peer(), &self.router.handle, standing.voters.clone());
         let (meta, health) = (handle.meta(), handle.shared.health.borrow().clone());
         let zone = |peer: PeerId| meta.zones.get(&meta.members.get(&peer)?.node);
         voters.sort_unstable();
-        let first = voters
-            .binary_search(&own)
-            .unwrap_or((self.next.load(Relaxed) % voters.len().max(1) as u64) as usize);
+        let first = voters.binary_search(&own).unwrap_or((turn % voters.len().max(1) as u64) as usize);
         voters.rotate_left(first);
         voters.sort_by_cached_key(|&peer| {
             let is_healthy = peer == own || health.is_fit(peer) && self.router.peers.is_connected(peer);
@@ -155,16 +156,16 @@ impl TransactionManager {
 }
 
 /// Gets a barrier for each fence that holds back a write on this node.
-pub(super) async fn lift_fences(manager: Weak<TransactionManager>, mut blocking: watch::Receiver<Index>) {
+pub(super) async fn lift_fences(service: Weak<ProjectionService>, mut blocking: watch::Receiver<Index>) {
     while blocking.changed().await.is_ok() {
         let (fence, began) = (*blocking.borrow_and_update(), Instant::now());
         for attempt in 0.. {
-            let Some(manager) = manager.upgrade() else { return };
-            let handle = &manager.router.handle;
+            let Some(service) = service.upgrade() else { return };
+            let handle = &service.router.handle;
             // A stopped node must not be kept alive by retries.
             let barrier = tokio::select! {
                 biased;
-                barrier = manager.request_barrier(fence, attempt) => barrier,
+                barrier = service.request_barrier(fence, attempt) => barrier,
                 () = handle.commands.closed() => return,
             };
             if let Some(index) = barrier.filter(|index| *index > fence) {
@@ -172,7 +173,7 @@ pub(super) async fn lift_fences(manager: Weak<TransactionManager>, mut blocking:
                 let _ = handle.send(Command::Fence(FenceCommand::Lift(index))).await;
                 break;
             }
-            drop(manager);
+            drop(service);
             sleep(backoff::polling(began.elapsed())).await;
         }
     }

@@ -25,6 +25,7 @@ use kotoba_isolation::{
     ProjectionWait,
     projection::{ProjectionPin, ProjectionSnapshot},
 };
+use kotoba_node::routing::Router;
 use kotoba_query::{Benefit, Failure, IndexKey, Statement};
 use kotoba_rpc::types::resources::NoProjection;
 use kotoba_runtime::left;
@@ -34,9 +35,10 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+pub(crate) use self::fence::FenceCheck;
 use self::fence::StandingFence;
 use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
-use crate::single_flight::SingleFlight;
+use crate::{single_flight::SingleFlight, supervision::budget::Budget, timestamp::client::TimestampClient};
 
 /// How long a cheap statement waits for a round, beside its messages. Then it reads the store.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
@@ -55,8 +57,11 @@ const BACKPRESSURE: Duration = Duration::from_secs(1);
 const WANTED_INDEXES_MAX: usize = 64;
 
 /// The statements' side of the projection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ProjectionService {
+    router: Arc<Router>,
+    timestamps: Arc<TimestampClient>,
+    budget: Budget,
     status: watch::Sender<Status>,
     demand: watch::Sender<Demand>,
     /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
@@ -107,13 +112,26 @@ impl Demand {
 }
 
 impl ProjectionService {
+    pub(super) fn new(router: Arc<Router>, timestamps: Arc<TimestampClient>, budget: Budget) -> Self {
+        Self {
+            router,
+            timestamps,
+            budget,
+            status: watch::Sender::default(),
+            demand: watch::Sender::default(),
+            open: Mutex::default(),
+            wants_fence: AtomicBool::new(false),
+            quorum_reads: SingleFlight::default(),
+        }
+    }
+
     /// Starts the builder, which does nothing until a statement wants the projection.
     pub(super) fn start(transactions: &Arc<TransactionManager>) {
         let demand = transactions.projection.demand.subscribe();
         kotoba_runtime::spawn(builder::run(Arc::downgrade(transactions), demand));
-        kotoba_runtime::spawn(policy::run(Arc::downgrade(transactions)));
+        kotoba_runtime::spawn(policy::run(Arc::downgrade(&transactions.projection)));
         let blocking = transactions.router.handle.shared.blocking_fence.subscribe();
-        kotoba_runtime::spawn(fence::lift_fences(Arc::downgrade(transactions), blocking));
+        kotoba_runtime::spawn(fence::lift_fences(Arc::downgrade(&transactions.projection), blocking));
     }
 
     fn set_veto(&self, veto: Option<NoProjection>) {
@@ -226,17 +244,15 @@ impl ProjectionService {
         pins.sort_by_key(|pin| pin.timestamp());
         pins
     }
-}
 
-impl TransactionManager {
-    pub(crate) fn may_have_projection(&self) -> bool {
-        self.budget.projection_bytes > 0 && self.projection.status.borrow().veto.is_none()
+    pub(crate) fn is_allowed(&self) -> bool {
+        self.budget.projection_bytes > 0 && self.status.borrow().veto.is_none()
     }
 
     /// Backpressure: a large commit waits a little for a projection that is in use. Else the next readers would, or would read
     /// the store.
     pub(crate) async fn await_catch_up(&self, writes: usize) {
-        let ProjectionService { status, demand, .. } = &self.projection;
+        let Self { status, demand, .. } = self;
         let is_needed = writes >= bound!(LARGE_COMMIT_WRITES, 8) && status.borrow().snapshot.is_some();
         if !is_needed || !demand.borrow().is_recent() {
             return;
@@ -258,7 +274,7 @@ impl TransactionManager {
 impl Transaction {
     /// Has the builder keep the snapshot of an explicit transaction, should it pass that timestamp before a statement asks.
     pub(crate) fn expect_statements(&mut self) {
-        if self.manager.may_have_projection()
+        if self.manager.projection.is_allowed()
             && let Some(pin) = self.core.expect_projection()
         {
             self.manager.projection.expect(pin);
@@ -288,7 +304,7 @@ impl Transaction {
         let metrics = &self.manager.router.handle.shared.metrics.projection;
         match self.activity.within(pin!(self.core.begin_statement(statement))).await? {
             Some(true) => _ = metrics.hits.inc(),
-            Some(false) if self.manager.may_have_projection() => _ = metrics.misses.inc(),
+            Some(false) if self.manager.projection.is_allowed() => _ = metrics.misses.inc(),
             _ => {}
         }
         Ok(())

@@ -9,7 +9,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_rpc::types::{FullCopy, resources::NoProjection};
 use tokio::time::{Instant, sleep};
 
-use crate::TransactionManager;
+use super::ProjectionService;
 
 /// Versions a second, in the whole cluster, above which `auto` gives the projection up.
 const WRITE_RATE_MAX: u64 = 20_000;
@@ -55,45 +55,41 @@ impl Governor {
 
 /// Keeps the policy's verdict current, as long as the node runs.
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(super) async fn run(manager: Weak<TransactionManager>) {
+pub(super) async fn run(service: Weak<ProjectionService>) {
     let (mut governor, mut window) = (Governor::default(), (Instant::now(), 0));
     for sample in 1_u64.. {
-        let Some(manager) = manager.upgrade() else { return };
-        let (held, all) = (manager.partitions_held(), manager.router.partitions().count() as u64);
+        let Some(service) = service.upgrade() else { return };
+        let (held, all) = (service.partitions_held(), service.router.partitions().count() as u64);
         if sample % u64::from(bound!(WINDOW_SAMPLES)) == 0 {
-            let written = manager.router.reads.versions_written();
+            let written = service.router.reads.versions_written();
             let (began, before) = std::mem::replace(&mut window, (Instant::now(), written));
             // Entities are spread by their hashes, so the replicas here stand for all.
             governor.on_window((written - before) * all / held.max(1) / began.elapsed().as_secs().max(1));
         }
-        let veto = match manager.budget.full_copy {
+        let veto = match service.budget.full_copy {
             _ if held == all => None,
             FullCopy::Never => Some(NoProjection::Never),
             FullCopy::Auto => governor.is_suspended.then_some(NoProjection::WriteRate),
             FullCopy::Always => None,
             _ => kotoba_base::unknown_variant(),
         };
-        manager.projection.set_veto(veto);
-        drop(manager);
+        service.set_veto(veto);
+        drop(service);
         sleep(Duration::from_secs(1)).await;
     }
 }
 
-impl TransactionManager {
+impl ProjectionService {
     /// `None` if the node has a projection, or builds one for the next statement that would gain from it.
-    pub fn why_no_projection(&self) -> Option<NoProjection> {
+    pub(crate) fn obstacle(&self) -> Option<NoProjection> {
         if self.budget.projection_bytes == 0 {
             return Some(NoProjection::NoMemory);
         }
         if self.router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
             return Some(NoProjection::FeatureLevel);
         }
-        let status = self.projection.status.borrow();
+        let status = self.status.borrow();
         status.veto.or(status.is_too_large.then_some(NoProjection::TooLarge))
-    }
-
-    pub fn full_copy(&self) -> FullCopy {
-        self.budget.full_copy
     }
 
     fn partitions_held(&self) -> u64 {

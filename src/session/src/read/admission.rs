@@ -9,7 +9,7 @@ use kotoba_consensus::{
     raft::{GroupMap, Index},
 };
 use kotoba_isolation::{projection::RoundAdmission, reader::Replicas};
-use kotoba_node::handle::fence::FenceCommand;
+use kotoba_node::handle::{Admission, fence::FenceCommand};
 use kotoba_txn::{LeaderWindow, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -90,6 +90,19 @@ impl ReadService {
             }
         }
         RoundAdmission { admitted, changed, is_fenced }
+    }
+
+    /// Admits a reader to all partitions, if this node is the only voter of each.
+    pub(crate) async fn admit_alone(&self, timestamp: Timestamp) -> Option<GroupMap<Index>> {
+        let (groups, mut admitted) =
+            (Vec::from_iter(self.router.partitions().map(PartitionId::group)), GroupMap::default());
+        let admissions = self.router.handle.admit(groups.clone(), timestamp, None).await;
+        for (group, admission) in groups.iter().zip(admissions.into_iter().flatten()) {
+            if let Admission::Now(index) = admission {
+                admitted.insert(*group, index);
+            }
+        }
+        (admitted.len() == groups.len()).then_some(admitted)
     }
 
     pub(crate) async fn serve_admission(&self, request: AdmissionRequest) -> Vec<Option<Position>> {

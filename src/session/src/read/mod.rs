@@ -12,7 +12,6 @@
 //! | `row_cache` | decides which tables are kept in memory |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
-//! | `shared_snapshot` | one start timestamp for the readers of a one-node cluster |
 
 pub(super) mod admission;
 mod batch_gate;
@@ -22,6 +21,5 @@ pub(crate) mod pushdown;
 pub(crate) mod requests;
 pub(super) mod row_cache;
 pub(crate) mod scan;
-pub(crate) mod shared_snapshot;
 pub(crate) mod transport;
 pub(crate) mod value_codec;

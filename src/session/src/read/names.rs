@@ -43,8 +43,8 @@ impl Transaction {
         if manager.known_labels.lock().contains(name) {
             return Some(true);
         }
-        let is_used =
-            manager.estimate(Counted::Nodes(name)) > Some(0) || Box::pin(self.has_label(name)).await?;
+        let is_used = manager.cardinality.estimate(Counted::Nodes(name)) > Some(0)
+            || Box::pin(self.has_label(name)).await?;
         if is_used {
             let mut known = manager.known_labels.lock();
             if known.len() >= bound!(KNOWN_LABELS_MAX) {

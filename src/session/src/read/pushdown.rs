@@ -24,7 +24,11 @@ use kotoba_rpc::{
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{scan::Scan, transport::ResponseSize, value_codec::WireValues};
+use super::{
+    scan::Scan,
+    transport::{ReadService, ResponseSize},
+    value_codec::WireValues,
+};
 use crate::{
     TransactionManager,
     contention::LockRequest,
@@ -86,7 +90,7 @@ impl TransactionManager {
         parts: Vec<(Part, Index)>,
         fragment: &Fragment,
     ) -> Option<Outcome> {
-        if !fits(fragment.parameters(), self.budget.page_bytes()) {
+        if !self.has_pushdown() || !fits(fragment.parameters(), self.budget.page_bytes()) {
             return None;
         }
         let (count, parameters) =
@@ -94,7 +98,7 @@ impl TransactionManager {
         let apply =
             Apply { timestamp, scan: scan.clone(), parts, text: fragment.text().to_owned(), parameters };
         let Applied { rows, parts } =
-            self.send(peer, &RemoteRequest::Apply(apply), self.router.deadline).await?;
+            self.reads.send_remote(peer, &RemoteRequest::Apply(apply), self.router.deadline).await?;
         let rows = rows.into_iter().map(WireValues::into_values).collect::<Option<_>>()?;
         (parts.len() == count).then_some(Outcome { rows, parts })
     }
@@ -135,43 +139,12 @@ impl TransactionManager {
         Ok(Applied { rows: rows.ok_or_else(|| errors::malformed("a row cannot be sent"))?, parts: ends })
     }
 
-    async fn send<T: DeserializeOwned>(
-        &self,
-        peer: PeerId,
-        errand: &RemoteRequest,
-        within: Duration,
-    ) -> Option<T> {
-        if !self.has_pushdown() {
-            return None;
-        }
-        self.send_at_any_level(peer, errand, within).await
-    }
-
-    /// `None`: the node is down, or does not know the remote request.
-    pub(crate) async fn send_at_any_level<T: DeserializeOwned>(
-        &self,
-        peer: PeerId,
-        errand: &RemoteRequest,
-        within: Duration,
-    ) -> Option<T> {
-        let request = v1::LookRequest { errand: encoded(errand).into(), ..v1::LookRequest::default() };
-        let size = match errand {
-            RemoteRequest::Lock(_) => ResponseSize::Small,
-            _ => ResponseSize::Any,
-        };
-        let answers = self.reads.request(peer, request, size, self.window.get(), within).await;
-        let answers = answers
-            .inspect_err(|error| kotoba_runtime::debug!(peer = peer.0, %error, "a request failed"))
-            .ok()?;
-        postcard::from_bytes(&answers.first()?.looked).ok()
-    }
-
     /// Serves another node's remote request.
     pub(crate) async fn serve_remote_request(
         self: &Arc<Self>,
-        errand: &[u8],
+        request: &[u8],
     ) -> Result<Vec<u8>, ClusterError> {
-        match postcard::from_bytes(errand).map_err(|_| unreadable())? {
+        match postcard::from_bytes(request).map_err(|_| unreadable())? {
             RemoteRequest::Invalidations => Err(unreadable()),
             RemoteRequest::Apply(apply) => {
                 // The job is cancelled with the request: when its statement ends, or its coordinator dies.
@@ -180,8 +153,29 @@ impl TransactionManager {
             }
             RemoteRequest::List => Ok(encoded(&self.registry.list())),
             RemoteRequest::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),
-            RemoteRequest::Lock(request) => Ok(encoded(&self.serve_lock_request(request).await)),
+            RemoteRequest::Lock(request) => Ok(encoded(&self.locks.serve(request).await)),
         }
+    }
+}
+
+impl ReadService {
+    /// `None`: the node is down, or does not know the remote request.
+    pub(crate) async fn send_remote<T: DeserializeOwned>(
+        &self,
+        peer: PeerId,
+        remote: &RemoteRequest,
+        within: Duration,
+    ) -> Option<T> {
+        let request = v1::LookRequest { errand: encoded(remote).into(), ..v1::LookRequest::default() };
+        let size = match remote {
+            RemoteRequest::Lock(_) => ResponseSize::Small,
+            _ => ResponseSize::Any,
+        };
+        let answers = self.request(peer, request, size, self.window.get(), within).await;
+        let answers = answers
+            .inspect_err(|error| kotoba_runtime::debug!(peer = peer.0, %error, "a request failed"))
+            .ok()?;
+        postcard::from_bytes(&answers.first()?.looked).ok()
     }
 }
 

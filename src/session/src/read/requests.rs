@@ -7,6 +7,7 @@ use kotoba_graph::mvcc::{ReadOp, ReadResponse};
 use kotoba_isolation::{
     Supervisor,
     reader::{AdmittedRead, Answer, PartitionRead, ReadOptions, Replicas, Transport},
+    recovery,
 };
 use kotoba_rpc::{error::ClusterError, wire::errors};
 use kotoba_txn::{Attempt, Holder, LeaderWindow, Record, Timestamp};
@@ -60,11 +61,11 @@ impl Transport for NodeTransport<'_> {
         holder: Attempt,
         decision: Option<Timestamp>,
     ) -> Result<(), ClusterError> {
-        self.manager.intents.finish(partition, holder, decision, self.manager.router.deadline()).await
+        self.manager.intents.finish(partition, holder, decision).await
     }
 
     async fn abort(&self, partition: PartitionId, holder: Holder) -> Result<(), ClusterError> {
-        self.manager.intents.remove(partition, holder, self.manager.router.deadline()).await
+        recovery::abort(&*self.manager.intents, partition, holder).await
     }
 
     async fn pause(&self) {

@@ -42,7 +42,7 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
     loop {
         sleep(STALL_TIMEOUT).await;
         let Some(transactions) = transactions.upgrade() else { return };
-        let now = transactions.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
+        let now = transactions.schema.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
         // Below feature level 10 the leader may be a release that does not know of retiring keys.
         let is_responsible = |catalogue: &Catalogue| {
             transactions.router.routing.leads(GroupId::META)
@@ -60,11 +60,6 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
 }
 
 impl TransactionManager {
-    /// The catalogue as of the last timestamp that this node has allocated, or a later one.
-    pub(crate) fn catalogue(&self) -> Result<Catalogue, ClusterError> {
-        Catalogue::decode(self.router.handle.shared.registers().get(Register::Catalogue))
-    }
-
     /// Changes the schema, and returns when the change is in force. The result tells whether anything changed.
     pub(crate) async fn change_schema(
         self: &Arc<Self>,
@@ -144,7 +139,7 @@ impl TransactionManager {
     ) -> Result<Catalogue, ClusterError> {
         if self.router.has_commit_ids() {
             let recording = self.registers.change_register(Register::SchemaHistory, |bytes| {
-                let (current, mut history) = (self.catalogue()?, SchemaHistory::decode(bytes)?);
+                let (current, mut history) = (self.schema.catalogue()?, SchemaHistory::decode(bytes)?);
                 let mut next = current.clone();
                 change(&mut next);
                 history.record(&current, &next, self.router.known(), self.retention()?.horizon());
@@ -182,7 +177,7 @@ struct SchemaDriver<'a>(&'a Arc<TransactionManager>);
 
 impl SchemaEnvironment for SchemaDriver<'_> {
     fn catalogue(&self) -> Result<Catalogue, ClusterError> {
-        self.0.catalogue()
+        self.0.schema.catalogue()
     }
 
     async fn change_catalogue(

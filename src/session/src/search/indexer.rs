@@ -258,7 +258,7 @@ impl Indexer {
     ) -> Result<(), ClusterError> {
         self.set_status(|status| _ = status.busy_since.get_or_insert_with(Instant::now));
         let (since, labels) = (self.progress.through, self.index.labels.iter().map(ToString::to_string));
-        let admission = manager.admit_any_round(timestamp, since.unwrap_or_default()).await;
+        let admission = manager.closing.admit_any_round(timestamp, since.unwrap_or_default()).await;
         let question = Arc::new(match (since, self.index.entity) {
             (Some(since), EntityKind::Node) => {
                 ReadOp::Changes(ChangeQuery { since, entities: Entities::Nodes })

@@ -133,8 +133,12 @@ impl Supervisor {
 }
 
 fn definitions(manager: &TransactionManager) -> Result<BTreeMap<IndexId, SearchIndex>, ClusterError> {
-    let indexes =
-        manager.catalogue()?.search_indexes.into_iter().filter(|index| search::is_supported(index.kind));
+    let indexes = manager
+        .schema
+        .catalogue()?
+        .search_indexes
+        .into_iter()
+        .filter(|index| search::is_supported(index.kind));
     Ok(indexes.map(|index| (manager.index_id(&index), index)).insert_all())
 }
 

@@ -265,7 +265,7 @@ impl Graph for Transaction {
     fn estimate(&self, counted: Counted<'_>) -> Option<u64> {
         // The planner has no checkpoints of its own. A failure comes again at the next one.
         let _ = self.activity.check();
-        self.manager.estimate(counted)
+        self.manager.cardinality.estimate(counted)
     }
 
     fn why_no_projection(&self) -> Option<&'static str> {
@@ -335,7 +335,7 @@ impl Graph for Transaction {
     }
 
     fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
-        Ok(self.manager.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
+        Ok(self.manager.schema.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
     }
 
     async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {

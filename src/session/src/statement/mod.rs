@@ -7,12 +7,14 @@
 //! | `replay` | runs an explicit transaction again after a conflict |
 //! | `embedded` | statements of the embedding application |
 //! | `options` | what a client asks of a transaction |
-//! | `planning` | the plan cache and cardinality estimates |
+//! | `planning` | the plan cache |
+//! | `cardinality` | estimates for the planner |
 //! | `graph` | the transaction as the query engine sees it |
 //! | `results` | streamed and buffered rows |
 //! | `spill` | temporary files |
 
 pub(crate) mod autocommit;
+pub(crate) mod cardinality;
 pub(crate) mod embedded;
 pub mod graph;
 pub mod options;

@@ -193,7 +193,7 @@ impl TransactionManager {
             let listings = match peer == self.router.peer() {
                 true => self.registry.list(),
                 false => {
-                    self.send_at_any_level(peer, &RemoteRequest::List, PEER_TIMEOUT).await.unwrap_or_default()
+                    self.reads.send_remote(peer, &RemoteRequest::List, PEER_TIMEOUT).await.unwrap_or_default()
                 }
             };
             listings.into_iter().map(|listing| listing.into_info(&node)).collect::<Vec<_>>()
@@ -226,7 +226,7 @@ impl TransactionManager {
             async move {
                 let found = match ids.is_empty() || peer == self.router.peer() {
                     true => Some(self.registry.terminate(&ids)),
-                    false => self.send_at_any_level(peer, &RemoteRequest::Terminate(ids), PEER_TIMEOUT).await,
+                    false => self.reads.send_remote(peer, &RemoteRequest::Terminate(ids), PEER_TIMEOUT).await,
                 };
                 (suffix(peer), found.ok_or(node))
             }

@@ -40,7 +40,7 @@ use super::{
 use crate::{
     backoff,
     calls::{self, Call, Reply},
-    contention::{LockService, read_hot_keys},
+    contention::{LockState, read_hot_keys},
     single_flight::SingleFlight,
 };
 
@@ -83,7 +83,7 @@ pub(crate) async fn provide(
 pub(crate) struct TimestampClient {
     router: Arc<Router>,
     window: Arc<leader_window::Latest>,
-    locks: Arc<LockService>,
+    locks: Arc<LockState>,
     /// The local oracle, which issues timestamps while this node leads the meta group.
     oracle: mpsc::UnboundedSender<Waiter>,
     readers: SingleFlight<Option<Timestamp>>,
@@ -95,7 +95,7 @@ impl TimestampClient {
     pub(crate) fn new(
         router: Arc<Router>,
         window: Arc<leader_window::Latest>,
-        locks: Arc<LockService>,
+        locks: Arc<LockState>,
     ) -> Self {
         let (oracle, asked) = mpsc::unbounded_channel();
         kotoba_runtime::spawn(oracle::serve(Arc::downgrade(&router), asked));

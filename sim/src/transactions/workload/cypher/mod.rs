@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `statements` | draws statements that are likely to meet |
 //! | `session` | runs a transaction as a node does: with restarts and replays |
-//! | `schema` | creates and drops a unique key |
+//! | `schema`, `key_history` | create and drop a unique key, and check when it is enforced |
+//! | `shared_reads` | readers that share a snapshot on a single node |
 //! | `environment` | what the transaction asks for, as requests that its client's task serves |
 //! | `builder`, `index` | advance the projection and the search indexes |
 //! | `reference` | replays all transactions serially, on a graph without versions or indexes |
@@ -12,23 +13,25 @@
 mod builder;
 mod environment;
 mod index;
+mod key_history;
 mod reference;
 mod schema;
 mod session;
+mod shared_reads;
 mod statements;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     rc::Rc,
     sync::Arc,
 };
 
-use kotoba_db_cluster::txn::Timestamp;
 use kotoba_query::Statement;
 
 use self::{
     environment::SharedNode,
+    key_history::KeyHistory,
     reference::Record,
     schema::SchemaClient,
     statements::{KEYED_NODES, Query, Theme},
@@ -42,6 +45,7 @@ use crate::{
         faults,
         history::{Action, OperationId},
         node::upgrade,
+        profile::Topology,
         world::World,
     },
 };
@@ -57,8 +61,7 @@ struct Run {
     /// Parsed statements keep their plans.
     statements: RefCell<BTreeMap<&'static str, Arc<Statement>>>,
     records: RefCell<BTreeMap<OperationId, Record>>,
-    /// The snapshots that have the unique key.
-    keyed_snapshots: RefCell<BTreeSet<Timestamp>>,
+    key_history: RefCell<KeyHistory>,
     last_id: Cell<i64>,
 }
 
@@ -72,7 +75,7 @@ pub(crate) async fn run(sim: Sim) {
         skips_unchanged_writes: operator.chance(500),
         statements: RefCell::default(),
         records: RefCell::default(),
-        keyed_snapshots: RefCell::default(),
+        key_history: RefCell::default(),
         last_id: Cell::new(KEYED_NODES.into()),
     });
     sim.spawn(|sim| builder::run(Client::new(&sim, profile.clients + 1), run.node.clone()));
@@ -87,6 +90,14 @@ pub(crate) async fn run(sim: Sim) {
         let client = Client::new(&sim, profile.clients + 2);
         tasks.push(sim.spawn(|_| schema::change_repeatedly(client, Rc::clone(&run))));
     }
+    if profile.topology == Topology::SingleNode && operator.chance(300) {
+        let shared = Rc::default();
+        for id in [profile.clients + 3, profile.clients + 4] {
+            sim.spawn(|sim| {
+                shared_reads::repeat(Client::new(&sim, id), run.node.clone(), Rc::clone(&shared))
+            });
+        }
+    }
     while tasks.iter().any(|task| task.get().is_none()) {
         sim.sleep(100).await;
     }
@@ -100,7 +111,10 @@ pub(crate) async fn run(sim: Sim) {
     let schema = SchemaClient { client: &operator, run: &run }.audit().await;
     sim.with(|world| {
         world.require(schema);
-        let verdict = reference::check(&world.history, &run.records.borrow(), run.keyed_snapshots.take());
+        let keys = run.key_history.take();
+        let key_uses = keys.uses(&world.history).into_iter().map(|(position, _)| position).collect();
+        let verdict = reference::check(&world.history, &run.records.borrow(), key_uses)
+            .and_then(|()| keys.check(&world.history));
         world.require(verdict);
         // Aborting everything would pass that check.
         world.require(

@@ -7,7 +7,6 @@ use std::{
     task::{self, Poll, Waker},
 };
 
-use kotoba_db_cluster::txn::Timestamp;
 use kotoba_query::{Context, Counters, Error, Graph, Map, MemoryGraph, Statement, Summary, Value};
 
 use super::statements::{DUMP, DUPLICATES, Query};
@@ -22,8 +21,6 @@ pub(super) struct Record {
     pub(super) steps: Vec<(Query, Option<Output>)>,
     /// It was acknowledged without a commit.
     pub(super) is_without_effect: bool,
-    /// Its commit may rely on the unique key.
-    pub(super) has_unique_key: bool,
 }
 
 /// A result without identities, which differ from graph to graph, and in sorted order.
@@ -68,11 +65,11 @@ pub(super) fn empty_graph() -> MemoryGraph {
     graph
 }
 
-/// `keyed_snapshots` are those in which a seek may rely on the unique key, whether one has or not.
+/// The unique key must hold at each of `key_uses`.
 pub(super) fn check(
     history: &History,
     records: &BTreeMap<OperationId, Record>,
-    mut keyed_snapshots: BTreeSet<Timestamp>,
+    mut key_uses: BTreeSet<Position>,
 ) -> Verdict {
     let (mut graph, mut statements) = (empty_graph(), BTreeMap::new());
     let mut run = |graph: &mut MemoryGraph, text, parameters: &Map| {
@@ -87,14 +84,13 @@ pub(super) fn check(
     });
     for (position, id) in BTreeSet::from_iter(positions) {
         let (operation, record, mut next) = (&history.operations[id], &records[&id], graph.clone());
-        let later = keyed_snapshots.split_off(&position.0.including());
-        let passed = std::mem::replace(&mut keyed_snapshots, later);
-        if !passed.is_empty() || record.has_unique_key && operation.position.is_some() {
+        let passed = Vec::from_iter(key_uses.extract_if(..=position, |_| true));
+        if !passed.is_empty() {
             let duplicates = run(&mut graph, DUPLICATES, &Map::new()).rows;
             ensure!(
                 duplicates.is_empty(),
                 Invariant,
-                "operation {id} at {position:?}, or one of the snapshots {passed:?}, takes a key for unique that has the duplicates {duplicates:?}"
+                "a key is taken for unique at {passed:?}, and has the duplicates {duplicates:?}"
             );
         }
         for (query, seen) in &record.steps {

@@ -11,7 +11,7 @@ use kotoba_isolation::constraints::{
 };
 use kotoba_query::{EntityKind, Index, SchemaChange};
 
-use super::{Client, Run, constraints, session};
+use super::{Client, Run, constraints, environment::Mailbox, session};
 use crate::{
     check::Verdict,
     transactions::{
@@ -34,6 +34,8 @@ pub(super) async fn change_repeatedly(client: Client, run: Rc<Run>) {
     for _ in 0..client.one_of(&[1, 2, 3]) {
         client.next_turn();
         sim.sleep(client.below(3_000) as u64).await;
+        // A transaction that begins just before the change, and has read nothing yet.
+        session::fresh_snapshot(&client, &run, &Mailbox::new(&run.node)).await;
         let until = sim.now() + client.one_of(&[1 << 32, 1 << 32, 1 << 32, 100, 400]);
         if sim.unless(|world| world.time > until, schema.toggle_key()).await.is_none() {
             schema.resume().await;
@@ -94,6 +96,8 @@ impl SchemaClient<'_> {
         let mut node = self.run.node.state();
         change(&mut node.catalogue);
         node.constraints = Arc::new(node.catalogue.in_force());
+        let mut keys = self.run.key_history.borrow_mut();
+        self.client.sim.with(|world| keys.on_constraints(&node.constraints, &world.history));
         node.catalogue.clone()
     }
 }

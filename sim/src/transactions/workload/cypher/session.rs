@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kotoba_db_cluster::txn::{Attempt, Plan, Timestamp};
+use kotoba_db_cluster::txn::{Attempt, Timestamp};
 use kotoba_error::{CONFLICT, ClusterError, ErrorCode};
 use kotoba_isolation::{
     ReadSnapshot, Transaction, TransactionOptions,
-    commit::{CommitError, CommitPlan, PreparedWrites},
+    commit::{CommitError, PreparedWrites},
     constraints::catalogue::Rule,
     replay::Transcript,
 };
@@ -34,8 +34,6 @@ struct Session<'a> {
     id: OperationId,
     mailbox: Arc<Mailbox>,
     transaction: Transaction,
-    /// The version of the constraints in which its snapshot has the unique key.
-    key_version: Option<u64>,
 }
 
 /// Returns whether the client was told of a commit.
@@ -79,6 +77,7 @@ pub(super) async fn first_violation(
 ) -> Result<Option<ClusterError>, ClusterError> {
     let Session { mailbox, mut transaction, .. } = Session::begin(client, run, None).await;
     transaction.only_reads();
+    run.key_history.borrow_mut().on_validation(transaction.timestamp(), rule.since);
     mailbox.drive(client, transaction.first_violation(rule.kind(), &rule.index())).await
 }
 
@@ -86,22 +85,19 @@ fn unless_conflict<T>(result: Result<T, Error>) -> Option<T> {
     result.inspect_err(|error| assert_eq!(error.code, CONFLICT, "a statement has failed: {error}")).ok()
 }
 
-/// Also returns the version of the constraints, if they have the unique key and did not change meanwhile.
-async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> (ReadSnapshot, Option<u64>) {
-    let before = Arc::clone(&run.node.state().constraints);
+pub(super) async fn fresh_snapshot(client: &Client, run: &Run, mailbox: &Mailbox) -> ReadSnapshot {
     let allocation = async { Ok(run.node.allocate_timestamp(&client.sim).await) };
     let snapshot = ReadSnapshot::fresh(mailbox, client.sim.with(|world| world.append_counts), allocation)
         .await
         .expect("an allocation waits for the oracle");
-    let has_key = !before.unique_keys.is_empty() && before.version == run.node.state().constraints.version;
-    run.keyed_snapshots.borrow_mut().extend(has_key.then(|| snapshot.timestamp()));
-    (snapshot, has_key.then_some(before.version))
+    run.key_history.borrow_mut().on_snapshot(&snapshot);
+    snapshot
 }
 
 impl<'a> Session<'a> {
     async fn begin(client: &'a Client, run: &'a Run, age: Option<Timestamp>) -> Self {
         let (id, mailbox) = (client.begin(Kind::Transaction), Arc::new(Mailbox::new(&run.node)));
-        let (snapshot, key_version) = fresh_snapshot(client, run, &mailbox).await;
+        let snapshot = fresh_snapshot(client, run, &mailbox).await;
         let options = TransactionOptions {
             attempt: Attempt {
                 age: age.unwrap_or(snapshot.timestamp()),
@@ -120,7 +116,7 @@ impl<'a> Session<'a> {
             node.pins.push(Arc::downgrade(pin));
             node.demand.extend(client.chance(500).then(|| pin.timestamp()));
         }
-        Self { client, run, id, mailbox, transaction, key_version }
+        Self { client, run, id, mailbox, transaction }
     }
 
     /// `None`: the transaction is aborted.
@@ -137,8 +133,7 @@ impl<'a> Session<'a> {
             )?;
             transaction.undo_statement(savepoint);
             faults::stall(&client.sim).await;
-            let snapshot;
-            (snapshot, self.key_version) = fresh_snapshot(client, run, mailbox).await;
+            let snapshot = fresh_snapshot(client, run, mailbox).await;
             (mailbox.drive(client, transaction.refresh(snapshot)).await == Ok(true)).then_some(())?;
             mailbox
                 .drive(client, transaction.attach_projection(&statement))
@@ -179,7 +174,7 @@ impl<'a> Session<'a> {
     }
 
     async fn commit(self) -> End {
-        let Self { client, run, id, mailbox, mut transaction, key_version } = self;
+        let Self { client, run, id, mailbox, mut transaction } = self;
         schema::hold_until_dropped(client, run).await;
         let preparing = async {
             if !transaction.finish(run.skips_unchanged_writes).await? {
@@ -189,9 +184,9 @@ impl<'a> Session<'a> {
             if writes.is_empty() {
                 return Ok(None);
             }
-            Ok::<_, CommitError>(Some((transaction.plan(writes, &header).await?, header)))
+            Ok::<_, CommitError>(Some((header.version, transaction.plan(writes, header).await?)))
         };
-        let (CommitPlan { plan, reads, properties }, terms) = match mailbox.drive(client, preparing).await {
+        let (version, plan) = match mailbox.drive(client, preparing).await {
             Ok(Some(prepared)) => prepared,
             Ok(None) => {
                 run.records.borrow_mut().entry(id).or_default().is_without_effect = true;
@@ -205,25 +200,12 @@ impl<'a> Session<'a> {
             }
             Err(error) => panic!("a commit was refused: {error:?}"),
         };
-        run.records.borrow_mut().entry(id).or_default().has_unique_key = key_version == Some(terms.version);
+        run.key_history.borrow_mut().on_prepared(id, transaction.snapshot(), version);
         if schema::hold_until_dropped(client, run).await {
             faults::hold_until_commit(&client.sim, 700).await;
         }
-        let Plan { attempt, from: start, primary, writes, .. } = plan;
-        let append_counts = transaction.snapshot().append_counts().expect("the snapshot was fresh");
-        let commit = Commit {
-            id,
-            session: client.session.clone(),
-            attempt,
-            start,
-            append_counts,
-            primary,
-            reads,
-            properties,
-            writes,
-            terms,
-        };
-        let Some(decision) = commit.run(&client.sim).await else { return End::Unknown };
+        let commit = Commit { id, session: client.session.clone() };
+        let Some(decision) = commit.run(&client.sim, plan).await else { return End::Unknown };
         client.reply(id, decision);
         decision.map_or(End::Conflict, |_| End::Committed)
     }
