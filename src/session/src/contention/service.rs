@@ -37,7 +37,7 @@ pub(crate) enum LockRequest {
     Release(Attempt),
 }
 
-/// The lock table and the hot keys, which travel with timestamps.
+/// Separate from [`LockService`], because the timestamp client needs it too: hot keys travel with timestamps.
 #[derive(Debug)]
 pub(crate) struct LockState {
     /// In use while this node leads the meta group.
