@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kotoba_base::limits::LABEL_BYTES_MAX;
 
 use crate::{
     Cid, Properties, Value,
@@ -282,7 +283,7 @@ impl NodeBlock {
         fields.read_marks(marks)?;
         let reader = &mut fields.reader;
         reader.key("properties")?;
-        let properties = fields.depth.properties(reader)?;
+        let properties = fields.depth.final_properties(reader)?;
         let key = fields.owned_key();
         fields.end(2)?;
         Ok(Self { key, properties })
@@ -399,7 +400,7 @@ impl VersionBlock {
         let generation = Generation(reader.unsigned()?);
         reader.key("properties")?;
         // A tombstone must have none, which its readers check.
-        let properties = if deleted { Depth::Values } else { fields.depth }.properties(reader)?;
+        let properties = if deleted { Depth::Values } else { fields.depth }.final_properties(reader)?;
         if fields.key.is_some() {
             return Err(unexpected());
         }
@@ -413,18 +414,27 @@ impl VersionBlock {
 pub(crate) enum Depth {
     /// Its kind, links and generations. Only for a block that was checked before.
     Outline,
-    /// Also its key and marks. The properties are checked.
-    Marks,
+    /// Also its key. The rest is checked, including the lengths of a node's labels.
+    Checked,
     Values,
 }
 
 impl Depth {
+    /// The properties that a block ends with.
+    fn final_properties(self, reader: &mut Reader<'_>) -> Result<Properties, DagCborError> {
+        if self != Self::Outline {
+            return self.properties(reader);
+        }
+        reader.skip_to_end();
+        Ok(Properties::new())
+    }
+
     fn properties(self, reader: &mut Reader<'_>) -> Result<Properties, DagCborError> {
         match self {
             Self::Outline => {
                 (0..reader.map()?).try_for_each(|_| reader.skip().and_then(|()| reader.skip()))?;
             }
-            Self::Marks => reader.check_properties()?,
+            Self::Checked => reader.check_properties()?,
             Self::Values => return reader.properties(),
         }
         Ok(Properties::new())
@@ -444,13 +454,26 @@ struct Fields<'a> {
 impl Fields<'_> {
     fn read_marks(&mut self, marks: &mut Marks) -> Result<(), DagCborError> {
         self.optional += marks.read_types(&mut self.reader)?;
-        if self.depth != Depth::Outline {
+        if self.depth == Depth::Values {
             self.optional += marks.read_labels(&mut self.reader)?;
         } else if self.reader.takes_key("labels")? {
-            self.reader.skip()?;
+            if self.depth == Depth::Checked { self.check_labels() } else { self.reader.skip() }?;
             self.optional += 1;
         }
         Ok(())
+    }
+
+    /// Labels ascend, and neither one of them nor their list is empty.
+    fn check_labels(&mut self) -> Result<(), DagCborError> {
+        let mut last = "";
+        for _ in 0..self.reader.list()? {
+            let label = self.reader.text()?;
+            if label <= last || label.len() > LABEL_BYTES_MAX {
+                return Err(unexpected());
+            }
+            last = label;
+        }
+        if last.is_empty() { Err(unexpected()) } else { Ok(()) }
     }
 
     fn owned_key(&self) -> Option<String> {

@@ -20,7 +20,7 @@ pub struct BlockContents<'b> {
 /// A property's name, value and type tag.
 pub(crate) type Property<'b> = (&'b str, Value, Option<&'b str>);
 
-pub(crate) type EncodedProperty<'b> = (&'b str, &'b [u8], Option<&'b str>);
+pub(crate) type EncodedProperty<'b> = (&'b [u8], &'b [u8], Option<&'b str>);
 
 impl<'b> BlockContents<'b> {
     pub fn read(block: &'b [u8]) -> Result<Self, DagCborError> {
@@ -45,22 +45,18 @@ impl<'b> BlockContents<'b> {
         }
     }
 
-    /// Each property's name, encoded value and type tag, in canonical order.
-    pub(crate) fn encoded_properties(
-        &mut self,
-        block: &'b [u8],
-    ) -> Result<Vec<EncodedProperty<'b>>, DagCborError> {
-        let mut properties = Vec::with_capacity(8);
-        for _ in 0..self.reader.map()? {
-            let (name, start) = (self.reader.text()?, self.reader.position());
-            self.reader.skip()?;
-            properties.push((name, &block[start..self.reader.position()], self.type_of(name)));
-        }
-        Ok(properties)
+    /// Each property's name, encoded value and type tag, in canonical order. The block must have been checked.
+    pub(crate) fn encoded_properties(mut self, block: &'b [u8]) -> impl Iterator<Item = EncodedProperty<'b>> {
+        (0..self.reader.map().unwrap_or(0)).map_while(move |_| {
+            let (name, start) = (self.reader.text_bytes().ok()?, self.reader.position());
+            self.reader.skip().ok()?;
+            Some((name, &block[start..self.reader.position()], self.type_of(name)))
+        })
     }
 
-    fn type_of(&self, name: &str) -> Option<&'b str> {
-        let place = self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name));
+    fn type_of(&self, name: &[u8]) -> Option<&'b str> {
+        let place =
+            self.types.binary_search_by_key(&(name.len(), name), |(name, _)| (name.len(), name.as_bytes()));
         place.ok().map(|place| self.types[place].1)
     }
 
@@ -103,7 +99,7 @@ impl<'b> BlockContents<'b> {
                 self.reader.skip()?;
                 continue;
             }
-            visit((name, self.reader.value()?, self.type_of(name)));
+            visit((name, self.reader.value()?, self.type_of(name.as_bytes())));
         }
         Ok(())
     }

@@ -43,6 +43,8 @@ pub(super) struct ChangeRow {
     pub(super) predecessor: Option<Index>,
 }
 
+pub(super) type ChangeKey = [u8; KEY_PREFIX + 48];
+
 /// Reads a row from a store view, or from a batch that is being applied.
 pub(crate) type Getter<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Option<Bytes>, StoreError>;
 
@@ -52,12 +54,7 @@ pub(super) fn range(group: GroupId, start: Timestamp, end: Timestamp) -> KeyRang
     KeyRange { start: key(start), end: Some(key(end)) }
 }
 
-pub(super) fn key(
-    group: GroupId,
-    timestamp: Timestamp,
-    index: u64,
-    identity: &[u8; 32],
-) -> [u8; KEY_PREFIX + 48] {
+pub(super) fn key(group: GroupId, timestamp: Timestamp, index: u64, identity: &[u8; 32]) -> ChangeKey {
     rows::fixed_key(group, CHANGE, &[&timestamp.0.to_be_bytes(), &index.to_be_bytes(), identity])
 }
 
@@ -120,7 +117,7 @@ impl<'a> ChangeScan<'a> {
 
 impl ChangeRow {
     /// `None`: the version is older than the activation, and has no row.
-    pub(super) fn key(self, group: GroupId, activation: Option<Activation>) -> Option<[u8; KEY_PREFIX + 48]> {
+    pub(super) fn key(self, group: GroupId, activation: Option<Activation>) -> Option<ChangeKey> {
         let timestamp = if mutant!(M322) {
             activation.and(self.when.number)
         } else {

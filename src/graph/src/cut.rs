@@ -194,12 +194,13 @@ pub fn complete_below(view: &dyn ReadView, group: GroupId) -> Result<Timestamp, 
     Ok(Timestamp(complete.0 + 1))
 }
 
-/// A replica's [closed timestamp](txn::closed_timestamp). Costs two seeks for each transaction with intents.
+/// A replica's [closed timestamp](txn::closed_timestamp). The clock and the first locks spare seeks, if they are known.
 ///
 /// Any intent of a transaction gives a valid bound. The last in key order is resolved last, so with it the result never decreases.
 pub(super) fn closed_timestamp(
     view: &dyn ReadView,
     group: GroupId,
+    clock: Option<Timestamp>,
     first: Option<&FirstLocks>,
 ) -> Result<Timestamp, StoreError> {
     let issued = |(key, _): &Row| {
@@ -215,7 +216,7 @@ pub(super) fn closed_timestamp(
         Ok(clock?.max(attempt.age))
     };
     let locks: Result<Vec<_>, StoreError> = first_locks(view, group, first)?.iter().map(issued).collect();
-    Ok(txn::closed_timestamp(clock_of(view, group)?, locks?))
+    Ok(txn::closed_timestamp(clock.map_or_else(|| clock_of(view, group), Ok)?, locks?))
 }
 
 /// When a row was locked. From feature level 9 the lock records the clock, whose table has stopped growing.

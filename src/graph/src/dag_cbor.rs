@@ -222,6 +222,7 @@ impl<'a> Reader<'a> {
         if self.at == self.bytes.len() { Ok(()) } else { self.fault(DagCborFault::Trailing) }
     }
 
+    #[inline]
     fn take(&mut self, count: u64) -> Result<&'a [u8], DagCborError> {
         let rest = &self.bytes[self.at..];
         match usize::try_from(count).ok().and_then(|count| rest.get(..count)) {
@@ -246,10 +247,15 @@ impl<'a> Reader<'a> {
     }
 
     /// Major type and number of an item that is not a simple value.
+    #[inline]
     fn head(&mut self) -> Result<(u8, u64), DagCborError> {
         let [first] = self.array::<1>()?;
+        if first & 31 < 24 { Ok((first >> 5, u64::from(first & 31))) } else { self.long_head(first) }
+    }
+
+    /// The same where the number follows the first byte.
+    fn long_head(&mut self, first: u8) -> Result<(u8, u64), DagCborError> {
         let (number, shortest) = match first & 31 {
-            small @ 0..=23 => (u64::from(small), true),
             24 => {
                 let number = u64::from(u8::from_be_bytes(self.array()?));
                 (number, number > 23)
@@ -271,6 +277,7 @@ impl<'a> Reader<'a> {
         if shortest { Ok((first >> 5, number)) } else { self.fault(DagCborFault::NotShortest) }
     }
 
+    #[inline]
     fn expect(&mut self, major: u8) -> Result<u64, DagCborError> {
         if self.peek()? >> 5 != major {
             return self.fault(DagCborFault::Unexpected);
@@ -289,11 +296,13 @@ impl<'a> Reader<'a> {
     }
 
     /// A text, without checking its encoding.
+    #[inline]
     pub(crate) fn text_bytes(&mut self) -> Result<&'a [u8], DagCborError> {
         let length = self.expect(TEXT)?;
         self.take(length)
     }
 
+    #[inline]
     pub(crate) fn skip(&mut self) -> Result<(), DagCborError> {
         match self.peek()? >> 5 {
             TEXT => self.text_bytes().map(drop),
@@ -342,12 +351,29 @@ impl<'a> Reader<'a> {
     }
 
     /// Expects this key next.
+    #[inline]
     pub(crate) fn key(&mut self, name: &str) -> Result<(), DagCborError> {
         if self.takes_key(name)? { Ok(()) } else { self.fault(DagCborFault::Unexpected) }
     }
 
     /// Takes this key if it comes next.
+    #[inline]
     pub(crate) fn takes_key(&mut self, name: &str) -> Result<bool, DagCborError> {
+        // Inlined for a short constant, this compares a word or two.
+        match self.bytes[self.at..].split_first() {
+            Some((&head, rest))
+                if name.len() < 24
+                    && head == TEXT << 5 | name.len() as u8
+                    && rest.starts_with(name.as_bytes()) =>
+            {
+                self.at += 1 + name.len();
+                Ok(true)
+            }
+            _ => self.takes_text(name),
+        }
+    }
+
+    fn takes_text(&mut self, name: &str) -> Result<bool, DagCborError> {
         let at = self.at;
         let text = self.text_bytes()?;
         let comes = text == name.as_bytes();
@@ -363,6 +389,10 @@ impl<'a> Reader<'a> {
     pub(crate) fn properties(&mut self) -> Result<BTreeMap<String, Value>, DagCborError> {
         let count = self.map()?;
         self.entries(count, VALUE_DEPTH_MAX)
+    }
+
+    pub(crate) fn skip_to_end(&mut self) {
+        self.at = self.bytes.len();
     }
 
     /// Checks properties without building them.

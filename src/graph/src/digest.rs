@@ -18,25 +18,29 @@ use crate::{
     rows::{APPLIED, Applied, IMPORTING, LAYOUT, OUTCOME, SESSION, When, applied, group_prefix, table_of},
 };
 
-/// Sessions and outcomes have fewer.
-const SHORT_ROW_BYTES: usize = 192;
+/// Sessions, outcomes and most indexed values have fewer.
+const SHORT_INPUT_BYTES: usize = 192;
 
 /// What one row adds to the digest. `key` is the whole key; its group does not count.
 #[doc(hidden)]
 pub fn row_sum(key: &[u8], value: &[u8]) -> u128 {
     let key = &key[4..];
-    let length = (key.len() as u32).to_le_bytes();
-    let (parts, mut room) = ([&length, key, value], [0; SHORT_ROW_BYTES]);
+    u128::from_le_bytes(short_hash(&[&(key.len() as u32).to_le_bytes(), key, value]))
+}
+
+/// The first 16 bytes of BLAKE3 of some parts, one behind the other.
+#[inline]
+pub(crate) fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
     // A hasher is two kilobytes to set up.
-    let hash = match room.get_mut(..length.len() + key.len() + value.len()) {
-        Some(row) => {
-            let mut rest = &mut *row;
-            parts.into_iter().for_each(|part| rest.put_slice(part));
-            blake3::hash(row)
+    let hash = match [0; SHORT_INPUT_BYTES].get_mut(..parts.iter().map(|part| part.len()).sum()) {
+        Some(input) => {
+            let mut rest = &mut *input;
+            parts.iter().for_each(|part| rest.put_slice(part));
+            blake3::hash(input)
         }
-        None => blake3::Hasher::new().update(&length).update(key).update(value).finalize(),
+        None => parts.iter().fold(&mut blake3::Hasher::new(), |hasher, part| hasher.update(part)).finalize(),
     };
-    u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
 /// What a version of an entity adds to the digest of the contents. Its CID stands for its block.

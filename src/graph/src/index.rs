@@ -21,60 +21,85 @@ use crate::{
     block::Marks,
     block_contents::{BlockContents, EncodedProperty},
     dag_cbor::Reader,
+    digest::short_hash,
     rows::{self, KEY_PREFIX, LABELLED, RETIRED, VALUED, label_part},
 };
 
-/// What is indexed of a node's block. Without labels, nothing is.
-#[derive(Default)]
-struct IndexedContents<'b> {
-    labels: Vec<&'b str>,
-    properties: Vec<EncodedProperty<'b>>,
+/// What a version does to an index row.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum KeyChange {
+    Removed,
+    Added,
 }
 
-impl<'b> IndexedContents<'b> {
-    /// Blocks are checked before they get here.
-    fn of(block: &'b [u8]) -> Self {
-        let read = || {
-            let mut contents =
-                BlockContents::read(block).ok().filter(|contents| !contents.labels.is_empty())?;
-            Some(Self { properties: contents.encoded_properties(block).ok()?, labels: contents.labels })
-        };
-        Marks::may_be_in(block).then(read).flatten().unwrap_or_default()
-    }
-
-    /// The keys of what another block does not have in the same encoding.
-    fn keys_without(&self, other: &Self, group: GroupId, node: Cid) -> BTreeSet<Vec<u8>> {
-        let labels = self.labels.iter().filter(|label| other.labels.binary_search(label).is_err());
-        let order = |(name, ..): &EncodedProperty<'b>| (name.len(), *name);
-        let is_new = |own: &&EncodedProperty<'b>| {
-            !other
-                .properties
-                .binary_search_by_key(&order(own), order)
-                .is_ok_and(|place| other.properties[place] == **own)
-        };
-        let values = self.properties.iter().filter(is_new).filter_map(|(name, value, kind)| {
-            valued(group, name, &brief(&Reader::new(value).value().ok()?, *kind)?)
-        });
-        labels
-            .map(|label| labelled(group, label))
-            .chain(values)
-            .map(|prefix| [&prefix[..], node.digest()].concat())
-            .collect()
+/// The labels and the indexed properties of a checked block. Without labels, no property is indexed.
+fn contents(block: &[u8]) -> (Vec<&str>, Option<impl Iterator<Item = EncodedProperty<'_>>>) {
+    match Marks::may_be_in(block).then(|| BlockContents::read(block)) {
+        Some(Ok(mut contents)) if !contents.labels.is_empty() => {
+            (std::mem::take(&mut contents.labels), Some(contents.encoded_properties(block)))
+        }
+        _ => (Vec::new(), None),
     }
 }
 
 /// The keys of a node's rows, as one of its blocks has it.
 pub(super) fn keys(group: GroupId, node: Cid, block: &[u8]) -> BTreeSet<Vec<u8>> {
-    IndexedContents::of(block).keys_without(&IndexedContents::default(), group, node)
+    let mut keys = BTreeSet::new();
+    for_each_key(group, node, block, |key| _ = keys.insert(key.to_vec()));
+    keys
 }
 
-/// For each of two blocks, the [`keys`] that the other lacks. Only values that differ are hashed.
-pub(super) fn changed_keys(group: GroupId, node: Cid, blocks: [&[u8]; 2]) -> [BTreeSet<Vec<u8>>; 2] {
-    let [old, new] = blocks.map(IndexedContents::of);
-    let (mut removed, mut added) = (old.keys_without(&new, group, node), new.keys_without(&old, group, node));
-    // `1` and `1.0` have one key.
-    removed.retain(|key| !added.remove(key));
-    [removed, added]
+/// Visits the [`keys`].
+pub(super) fn for_each_key(group: GroupId, node: Cid, block: &[u8], mut visit: impl FnMut(&[u8])) {
+    if Marks::may_be_in(block) {
+        for_each_change(group, node, [&[], block], &mut |_, key| visit(key));
+    }
+}
+
+/// Visits the [`keys`] that only an old block or only a new one has. Only values that differ are hashed.
+pub(super) fn for_each_change(
+    group: GroupId,
+    node: Cid,
+    [old, new]: [&[u8]; 2],
+    visit: &mut dyn FnMut(KeyChange, &[u8]),
+) {
+    let ((old_labels, mut old), (new_labels, mut new)) = (contents(old), contents(new));
+    let mut key = Vec::with_capacity(96);
+    let mut emit = |change, table, name: &[u8], value: &[u8]| {
+        key.clear();
+        let length = u16::try_from(name.len()).expect("names are bounded").to_be_bytes();
+        for part in [&rows::group_prefix(group)[..], &[table], &length, name, value, node.digest()] {
+            key.extend_from_slice(part);
+        }
+        visit(change, &key);
+    };
+    for (change, own, other) in
+        [(KeyChange::Removed, &old_labels, &new_labels), (KeyChange::Added, &new_labels, &old_labels)]
+    {
+        own.iter()
+            .filter(|label| other.binary_search(label).is_err())
+            .for_each(|label| emit(change, LABELLED, label.as_bytes(), &[]));
+    }
+    let (mut old, mut new) = (old.iter_mut().flatten().peekable(), new.iter_mut().flatten().peekable());
+    while let Some(name) = old
+        .peek()
+        .into_iter()
+        .chain(new.peek())
+        .map(|(name, ..)| *name)
+        .min_by_key(|name| (name.len(), *name))
+    {
+        let (before, after) = (old.next_if(|own| own.0 == name), new.next_if(|own| own.0 == name));
+        if before == after || name.len() > LABEL_BYTES_MAX {
+            continue;
+        }
+        let hash = |(_, value, kind)| brief(&Reader::new(value).value().ok()?, kind);
+        // `1` and `1.0` have one key.
+        let (before, after) = (before.and_then(hash), after.and_then(hash));
+        if before != after {
+            before.inspect(|hash| emit(KeyChange::Removed, VALUED, name, hash));
+            after.inspect(|hash| emit(KeyChange::Added, VALUED, name, hash));
+        }
+    }
 }
 
 /// Where the nodes of a label are.
@@ -96,7 +121,8 @@ pub(super) fn retired(prefix: &[u8]) -> Vec<u8> {
 /// The key that a row gets when it is retired.
 pub(super) fn retired_key(key: &[u8], timestamp: Timestamp) -> Vec<u8> {
     let (prefix, node) = key.split_at(key.len() - 32);
-    [&retired(prefix)[..], &timestamp.0.to_be_bytes(), node].concat()
+    let (group, rest) = prefix.split_at(KEY_PREFIX - 1);
+    [group, &[RETIRED], rest, &timestamp.0.to_be_bytes(), node].concat()
 }
 
 /// Whether a retired row has this timestamp.
@@ -116,22 +142,23 @@ pub type ValueHash = [u8; 16];
 /// What stands for a text, number or truth, and for its kind where that is another one. `1` and `1.0` are equal.
 #[must_use]
 pub fn brief(value: &Value, kind: Option<&str>) -> Option<ValueHash> {
-    let mut hasher = blake3::Hasher::new();
-    match value {
-        Value::String(text) => hasher.update(b"s").update(text.as_bytes()),
-        Value::Bool(truth) => hasher.update(&[b'b', u8::from(*truth)]),
-        Value::Int(number) => hasher.update(b"i").update(&number.to_le_bytes()),
+    let (tag, bytes): (u8, &[u8]) = match value {
+        Value::String(text) => (b's', text.as_bytes()),
+        Value::Bool(truth) => (b'b', &[u8::from(*truth)]),
+        Value::Int(number) => (b'i', &number.to_le_bytes()),
         Value::Float(number) => match whole(*number) {
-            Some(number) => hasher.update(b"i").update(&number.to_le_bytes()),
-            None => hasher.update(b"f").update(&number.to_le_bytes()),
+            Some(number) => (b'i', &number.to_le_bytes()),
+            None => (b'f', &number.to_le_bytes()),
         },
         Value::Null | Value::Bytes(_) | Value::Link(_) | Value::Array(_) | Value::Map(_) => return None,
     };
-    if let Some(kind) = kind {
+    Some(match kind {
+        None => short_hash(&[&[tag], bytes]),
         // Behind what may be any text there must be no doubt where it begins.
-        hasher.update(b"\0").update(kind.as_bytes()).update(&(kind.len() as u64).to_le_bytes());
-    }
-    hasher.finalize().as_bytes().first_chunk().copied()
+        Some(kind) => {
+            short_hash(&[&[tag], bytes, b"\0", kind.as_bytes(), &(kind.len() as u64).to_le_bytes()])
+        }
+    })
 }
 
 /// The whole number that a float is, where it is one.
@@ -163,10 +190,24 @@ mod tests {
                 }
             }
         }
-        assert_eq!(keys(group, node, blocks.last().unwrap()).len(), 4);
+        let value = |name, value| valued(group, name, &brief(&value, None).unwrap()).unwrap();
+        let sought = [
+            labelled(group, "A"),
+            labelled(group, "B"),
+            value("id", Value::Int(7)),
+            value("aaa", "x".into()),
+        ];
+        assert_eq!(
+            keys(group, node, blocks.last().unwrap()),
+            sought.map(|prefix| [&prefix[..], node.digest()].concat()).into()
+        );
         for (old, new) in blocks.iter().flat_map(|old| blocks.iter().map(move |new| (old, new))) {
             let [before, after] = [old, new].map(|block| keys(group, node, block));
-            assert_eq!(changed_keys(group, node, [old, new]), [&before - &after, &after - &before]);
+            let mut changed = [BTreeSet::new(), BTreeSet::new()];
+            for_each_change(group, node, [old, new], &mut |change, key| {
+                assert!(changed[change as usize].insert(key.to_vec()))
+            });
+            assert_eq!(changed, [&before - &after, &after - &before]);
         }
     }
 

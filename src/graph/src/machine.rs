@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
+use kotoba_base::{hashed::HashSet, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
 use kotoba_txn::{self as txn, Attempt, Timestamp};
@@ -83,7 +83,7 @@ pub struct GraphMachine {
     /// A copy of the rows of table `held`, complete if it has `locked` of them.
     held: BTreeMap<Vec<u8>, Bytes>,
     /// The hashes of the keys of intents, complete if there are `locked` of them. They spare each write a lookup.
-    intents: BTreeSet<u64>,
+    intents: HashSet<u64>,
     /// Users whose rows were written since the machine was opened.
     users: BTreeSet<u64>,
     sessions: Sessions,
@@ -164,7 +164,7 @@ impl GraphMachine {
             locked,
             resolved: BTreeMap::new(),
             held: BTreeMap::new(),
-            intents: BTreeSet::new(),
+            intents: HashSet::default(),
             users: BTreeSet::new(),
             sessions,
             living,
@@ -359,7 +359,7 @@ pub(super) struct Applying<'s> {
     pub(super) locked: &'s mut u64,
     pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
     pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,
-    pub(super) intents: &'s mut BTreeSet<u64>,
+    pub(super) intents: &'s mut HashSet<u64>,
     pub(super) users: &'s mut BTreeSet<u64>,
     pub(super) author: Author,
     /// Where the entry stands that is applied now.

@@ -43,18 +43,15 @@ impl Before {
 /// A row that was touched.
 struct Slot {
     hash: u64,
-    before: Before,
-    now: Now,
+    /// The place of its details. Most rows are written without being read, do not count for the digest, and have none.
+    details: Option<u32>,
+    is_changed: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Now {
-    /// It was only read.
-    Unchanged,
-    /// The batch has what became of it.
-    Changed,
-    /// The same, and it adds this to the digest.
-    Summed(u128),
+struct Details {
+    before: Before,
+    /// What the row adds to the digest now, if that was computed.
+    sum: Option<u128>,
 }
 
 /// A store and the changes that a batch makes to it.
@@ -65,6 +62,7 @@ pub(crate) struct Overlay<'s> {
     /// One change for each slot, at the same place.
     batch: Batch,
     slots: Vec<Slot>,
+    details: Vec<Details>,
     places: HashTable<usize>,
     /// The places that there were at the last scan. Most batches have none.
     ordered: BTreeMap<Vec<u8>, usize>,
@@ -82,11 +80,19 @@ impl<'s> Overlay<'s> {
             counts,
             batch,
             slots,
+            details: Vec::new(),
             places: HashTable::with_capacity(rows),
             ordered: BTreeMap::new(),
             ordered_slots: 0,
             orders_graph: false,
         }
+    }
+
+    /// Makes room for so many more rows.
+    pub(crate) fn reserve(&mut self, rows: usize) {
+        self.batch.reserve(rows);
+        self.slots.reserve(rows);
+        self.places.reserve(rows, |&at| self.slots[at].hash);
     }
 
     /// How many rows were read or changed.
@@ -103,9 +109,20 @@ impl<'s> Overlay<'s> {
     fn touch(&mut self, key: &[u8], hash: u64, before: Before) -> usize {
         let known = if matches!(before, Before::Absent) { Known::Absent } else { Known::Nothing };
         let at = self.batch.push(key, known);
-        self.slots.push(Slot { hash, before, now: Now::Unchanged });
+        self.slots.push(Slot { hash, details: None, is_changed: false });
+        if !matches!(before, Before::Absent | Before::Sum(0)) {
+            self.details_mut(at).before = before;
+        }
         self.places.insert_unique(hash, at, |&at| self.slots[at].hash);
         at
+    }
+
+    fn details_mut(&mut self, at: usize) -> &mut Details {
+        let place = *self.slots[at].details.get_or_insert_with(|| {
+            self.details.push(Details { before: Before::Absent, sum: None });
+            u32::try_from(self.details.len() - 1).expect("a batch fits in memory")
+        });
+        &mut self.details[place as usize]
     }
 
     /// Where a row is, after the store was asked for it if need be.
@@ -144,12 +161,13 @@ impl<'s> Overlay<'s> {
     /// Reads a row as the batch sees it.
     pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let at = self.load(key)?;
-        Ok(match (self.slots[at].now, &self.slots[at].before) {
-            (Now::Changed | Now::Summed(_), _) if mutant!(M60) => self.store.get(key)?,
-            (Now::Changed | Now::Summed(_), _) => self.batch.change(at).to_value(),
-            (Now::Unchanged, Before::Value(value)) => Some(value.clone()),
-            (Now::Unchanged, Before::Absent) => None,
-            (Now::Unchanged, Before::Sum(_)) => unreachable!("a slot with a sum was written"),
+        let Slot { details, is_changed, .. } = self.slots[at];
+        Ok(match details.map(|place| &self.details[place as usize].before) {
+            _ if is_changed && mutant!(M60) => self.store.get(key)?,
+            _ if is_changed => self.batch.change(at).to_value(),
+            Some(Before::Value(value)) => Some(value.clone()),
+            Some(Before::Absent) | None => None,
+            Some(Before::Sum(_)) => unreachable!("a slot with a sum was written"),
         })
     }
 
@@ -163,7 +181,7 @@ impl<'s> Overlay<'s> {
     pub(crate) fn put(&mut self, key: &[u8], value: &[&[u8]], before: Before) -> u128 {
         let at = self.change(key, Some(value), before);
         let sum = row_sum(key, self.batch.change(at).value.expect("it was just set"));
-        self.slots[at].now = Now::Summed(sum);
+        self.details_mut(at).sum = Some(sum);
         sum
     }
 
@@ -188,7 +206,10 @@ impl<'s> Overlay<'s> {
 
     fn rewrite(&mut self, at: usize, value: Option<&[&[u8]]>) {
         self.batch.rewrite(at, value);
-        self.slots[at].now = Now::Changed;
+        self.slots[at].is_changed = true;
+        if let Some(place) = self.slots[at].details {
+            self.details[place as usize].sum = None;
+        }
     }
 
     /// Up to `limit` rows of a range as the batch sees them. Only for change rows, and for rows that the digest counts.
@@ -206,7 +227,7 @@ impl<'s> Overlay<'s> {
         let end = range.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let touched = self.ordered.range::<Vec<u8>, _>((Bound::Included(&range.start), end));
         let mut changed = touched
-            .filter(|&(_, &at)| self.slots[at].now != Now::Unchanged)
+            .filter(|&(_, &at)| self.slots[at].is_changed)
             .map(|(key, &at)| (key, self.batch.change(at).to_value()))
             .peekable();
         let mut rows: Vec<(Vec<u8>, Bytes)> = Vec::new();
@@ -241,19 +262,20 @@ impl<'s> Overlay<'s> {
 
     /// The changes as a batch for the store, and what they add to the digest.
     pub(crate) fn finish(self) -> (Batch, u128) {
-        let Self { counts, mut batch, slots, .. } = self;
+        let Self { counts, mut batch, slots, details, .. } = self;
         let (mut slots, mut delta) = (slots.iter(), 0_u128);
         batch.retain(|change| {
-            let Slot { before, now, .. } = slots.next().expect("one for each change");
-            if *now == Now::Unchanged {
+            let slot = slots.next().expect("one for each change");
+            if !slot.is_changed {
                 return false;
             }
             if counts(change.key) && (change.value.is_some() || !mutant!(M59)) {
-                let after = match now {
-                    Now::Summed(sum) => *sum,
-                    _ => change.value.map_or(0, |value| row_sum(change.key, value)),
-                };
-                delta = delta.wrapping_sub(before.sum(change.key)).wrapping_add(after);
+                let details = slot.details.map(|place| &details[place as usize]);
+                let after = details
+                    .and_then(|details| details.sum)
+                    .or_else(|| Some(row_sum(change.key, change.value?)));
+                let before = details.map_or(0, |details| details.before.sum(change.key));
+                delta = delta.wrapping_sub(before).wrapping_add(after.unwrap_or(0));
             }
             change.value.is_some() || change.before != Known::Absent
         });

@@ -200,7 +200,7 @@ impl ReadSet {
 
     /// Whether each partition may as well check all predicates: they are few, and none matches in a partition that it was not read from.
     #[must_use]
-    pub fn is_one_question(&self) -> bool {
+    pub fn can_broadcast(&self) -> bool {
         !self.is_coarse
             && self.len <= bound!(COMMON_PREDICATES_MAX)
             && (self.shared.is_empty()
@@ -217,7 +217,7 @@ impl ReadSet {
             queue: VecDeque::new(),
             shared: None,
         };
-        if self.is_one_question() {
+        if self.can_broadcast() {
             let query = validation.query(self.predicates().collect(), false);
             let others = self.local.keys().filter(|partition| !self.searched.contains(partition));
             validation.queue.extend(

@@ -465,7 +465,7 @@ pub(crate) fn out_key_of(group: GroupId, edge: Cid, row: &[u8]) -> Result<Vec<u8
 
 /// The key of a version that others have followed. `entity` is the key of the entity's row.
 pub(crate) fn history_key(entity: &[u8], index: Index) -> Vec<u8> {
-    [&history_prefix(entity)[..], &index.0.to_be_bytes()].concat()
+    [&entity[..KEY_PREFIX - 1], &[HISTORY], &entity[KEY_PREFIX - 1..], &index.0.to_be_bytes()].concat()
 }
 
 pub(crate) fn history_prefix(entity: &[u8]) -> Vec<u8> {
@@ -602,11 +602,6 @@ impl<'i> VersionItem<'i> {
 
 pub(crate) fn version_key(group: GroupId, version: Cid) -> Vec<u8> {
     key(group, VERSION, &[version.digest()])
-}
-
-/// Where a version is: its log index, and the key of the entity's row without its group.
-pub(crate) fn version_row(entity: &[u8], index: Index) -> Bytes {
-    [&index.0.to_le_bytes()[..], &entity[KEY_PREFIX - 1..]].concat().into()
 }
 
 /// The log index of a version and the key of the entity's row.

@@ -205,6 +205,8 @@ pub(crate) struct Sessions {
     changed: Vec<ClientKey>,
     /// The client of the last request.
     last: (String, ClientKey),
+    /// No session with outcomes was last used before this entry.
+    oldest_use: Index,
 }
 
 impl Sessions {
@@ -218,6 +220,7 @@ impl Sessions {
             cached: 0,
             changed: Vec::new(),
             last: (String::new(), client_key("")),
+            oldest_use: Index::ZERO,
         })
     }
 
@@ -325,7 +328,20 @@ impl Sessions {
             return Ok(());
         }
         self.counters.swept_at = index.0;
+        let sees_all =
+            self.counters.sessions < SWEEP_SESSIONS && self.counters.cursor == ClientKey::default();
+        if sees_all && index.0 < self.oldest_use.0.saturating_add(IDLE_ENTRIES) {
+            // The scan would find no idle session.
+            return self.store_counters(overlay);
+        }
         let sessions = self.behind_cursor(overlay)?;
+        if sees_all {
+            self.oldest_use = sessions
+                .iter()
+                .filter(|(_, own)| !own.is_stub)
+                .map(|(_, own)| own.last_used)
+                .fold(index, Index::min);
+        }
         let ended = (sessions.len() as u64) < SWEEP_SESSIONS;
         let crowded = self.counters.sessions > CLIENTS_MAX / 2;
         let mut budget = SWEEP_OUTCOMES;

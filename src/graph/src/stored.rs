@@ -15,7 +15,8 @@ use crate::{
     changes::{Activation, ChangeRow, Getter},
     digest::version_sum,
     history::{Horizon, shared_values},
-    index, keys, level, numeric_id, packed_edge, released,
+    index::{self, KeyChange},
+    keys, level, numeric_id, packed_edge, released,
     rows::{self, FarEnd, Head, Origin, VersionItem, When},
 };
 
@@ -272,9 +273,7 @@ impl Stored {
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
             rows.add(&keys::row_key(group, key, identity), &[]);
         }
-        for key in index::keys(group, identity, block) {
-            rows.set(&key, &[], true);
-        }
+        index::for_each_key(group, identity, block, |key| rows.set(key, &[], true));
     }
 
     /// Writes a new edge.
@@ -328,16 +327,24 @@ impl Stored {
         if let Some(target) = head.target {
             Self::link(group, rows::parse_edge_key(&self.key)?, target, head.deleted, rows);
         } else {
-            index::keys(group, identity, &self.block).iter().for_each(|key| rows.set(key, &[], true));
+            index::for_each_key(group, identity, &self.block, |key| rows.set(key, &[], true));
             if head.deleted || head.generation > Generation::FIRST {
                 rows.set(&rows::ended_key(group, identity), &[&rows::ended_row(head.living())], true);
             }
         }
         self.write_head(rows, true);
         self.key_rows(group).iter().for_each(|key| rows.add(key, &[]));
-        rows.add(&rows::version_key(group, self.version()), &[&rows::version_row(&self.key, head.index)]);
+        self.index_version(group, self.version(), head.index, rows);
         sums.content = sums.content.wrapping_add(version_sum(self.version(), head.when()));
         Ok(())
+    }
+
+    /// Writes where a later version is: its log index, and the key of the entity's row without its group.
+    fn index_version(&self, group: GroupId, version: Cid, index: Index, rows: &mut impl Rows) {
+        rows.add(
+            &rows::cid_key(group, rows::VERSION, version),
+            &[&index.0.to_le_bytes(), &self.key[rows::KEY_PREFIX - 1..]],
+        );
     }
 
     /// Indexes a first version by its numeric id, and adds it to the digests.
@@ -375,33 +382,33 @@ impl Stored {
         let Next { version, generation, deleted, when, activation } = next;
         let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
         shared_values::write(&self.key, self.head.when(), &self.block, timestamp.is_some(), rows);
-        rows.add(&rows::version_key(group, version), &[&rows::version_row(&self.key, when.index)]);
+        self.index_version(group, version, when.index, rows);
         if self.head.version.is_none() && self.head.kind() == Kind::Node {
             let key =
                 NodeBlock::key_of(&self.block).map_err(|_| StoreError::Damaged("a node's first block"))?;
             self.head.key = key.map(str::to_owned);
         }
         if self.head.kind() == Kind::Node {
-            let [removed, added] = index::changed_keys(group, self.identity, [&self.block, &block]);
-            for key in &added {
+            index::for_each_change(group, self.identity, [&self.block, &block], &mut |change, key| match (
+                change, timestamp,
+            ) {
                 // It may be there from a version before the activation.
-                rows.set(key, &[], false);
-            }
-            if let Some(timestamp) = timestamp {
-                for key in &removed {
+                (KeyChange::Added, _) => rows.set(key, &[], false),
+                (KeyChange::Removed, Some(timestamp)) => {
                     rows.unset(key);
                     rows.set(&index::retired_key(key, timestamp), &[], false);
                 }
-            }
+                (KeyChange::Removed, None) => {}
+            });
         }
-        let before = self.head.clone();
+        let (was_deleted, before) = (self.head.deleted, sums.released.map(|_| self.head.clone()));
         (self.head.version, self.head.generation) = (Some(version), generation);
         self.head.deleted = deleted;
         self.head.set_when(when);
         self.block = block;
         self.write_head(rows, false);
         match self.head.target {
-            _ if before.deleted == deleted => {}
+            _ if was_deleted == deleted => {}
             Some(target) => {
                 let (node, label, _) = rows::parse_edge_key(&self.key)?;
                 let key = rows::in_key(group, target.node, label, self.identity);
@@ -417,7 +424,7 @@ impl Stored {
             }
         }
         sums.content = sums.content.wrapping_add(version_sum(version, when));
-        sums.add_released(|| released::sum_of_change(&before, self));
+        before.inspect(|before| sums.add_released(|| released::sum_of_change(before, self)));
         Ok(())
     }
 }
@@ -601,10 +608,10 @@ impl Builder {
 /// # Errors
 /// If the block does not decode, or a label is too long.
 pub(super) fn decode_storable(block: &[u8]) -> Result<Block, StoreError> {
-    let (block, marks) = Block::decode_to(block, Depth::Marks).map_err(|_| StoreError::Damaged("a block"))?;
-    let edge_label = if let Block::Edge(edge) = &block { Some(&edge.label) } else { None };
-    if marks.labels.iter().chain(edge_label).any(|label| label.len() > LABEL_BYTES_MAX) {
-        return Err(StoreError::Damaged("a label that is too long"));
+    match Block::decode_to(block, Depth::Checked) {
+        Ok((Block::Edge(edge), _)) if edge.label.len() > LABEL_BYTES_MAX => {}
+        Ok((block, _)) => return Ok(block),
+        Err(_) => drop(Block::decode(block).map_err(|_| StoreError::Damaged("a block"))?),
     }
-    Ok(block)
+    Err(StoreError::Damaged("a label that is too long"))
 }

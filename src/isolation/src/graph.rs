@@ -16,7 +16,7 @@ use crate::{
     errors::{failure, read_failure},
     memory::{Cost, Purpose, Reservation},
     reader::Blocks,
-    values::to_properties,
+    values::check_properties,
 };
 
 impl Transaction {
@@ -181,14 +181,14 @@ impl Graph for Transaction {
 
     async fn set_node(&mut self, node: Node) -> Result<(), Failure> {
         let _memory = self.conversion_memory(node.properties.values())?;
-        to_properties(&node.properties).and_then(|_| check_names(node.labels.iter())).map_err(failure)?;
+        check_properties(&node.properties).and_then(|()| check_names(node.labels.iter())).map_err(failure)?;
         self.write_set.set_node(node);
         self.write_set.check("SET")
     }
 
     async fn set_relationship(&mut self, relationship: Relationship) -> Result<(), Failure> {
         let _memory = self.conversion_memory(relationship.properties.values())?;
-        to_properties(&relationship.properties).map_err(failure)?;
+        check_properties(&relationship.properties).map_err(failure)?;
         self.write_set.set_edge(relationship);
         self.write_set.check("SET")
     }

@@ -176,15 +176,26 @@ fn point_of(items: &[graph::Value]) -> Option<Value> {
 pub fn to_properties(properties: &Map) -> Result<(Properties, BTreeMap<String, String>), ClusterError> {
     let (mut stored, mut types) = (Properties::new(), BTreeMap::new());
     for (name, value) in properties {
-        let (value, kind) = to_value(name, value)?;
-        value.check().map_err(|error| refuse(name, &error.to_string()))?;
-        if name.as_ref() == LINK {
-            return Err(refuse(name, "no property can have this name"));
-        }
+        let (value, kind) = to_property(name, value)?;
         types.extend(kind.map(|kind| (name.to_string(), kind.to_owned())));
         stored.insert(name.to_string(), value);
     }
     Ok((stored, types))
+}
+
+/// Fails like [`to_properties`], and converts only the values that may be refused.
+pub(crate) fn check_properties(properties: &Map) -> Result<(), ClusterError> {
+    let is_plain = |value: &Value| {
+        matches!(value, Value::Boolean(_) | Value::Integer(_) | Value::Float(_) | Value::String(_))
+    };
+    let mut others = properties.iter().filter(|(name, value)| ***name == *LINK || !is_plain(value));
+    others.try_for_each(|(name, value)| to_property(name, value).map(drop))
+}
+
+fn to_property(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static str>), ClusterError> {
+    let (value, kind) = to_value(name, value)?;
+    value.check().map_err(|error| refuse(name, &error.to_string()))?;
+    if name == LINK { Err(refuse(name, "no property can have this name")) } else { Ok((value, kind)) }
 }
 
 fn refuse(name: &str, why: &str) -> ClusterError {

@@ -106,8 +106,8 @@ pub struct WriteSet {
     pub(crate) keys: EntityKeys,
     /// The entities that were created since a statement checked uniqueness. `None`: none has.
     unchecked: Option<BTreeSet<Identity>>,
-    /// The catalogue version and the timestamp of the last check, if that covered all entities.
-    pub(crate) checked_at: Option<(u64, Timestamp)>,
+    /// The catalogue version and the timestamp of a statement's check of uniqueness, and its entities. Any write ends it.
+    pub(crate) checked: Option<((u64, Timestamp), BTreeSet<Identity>)>,
 }
 
 /// The undo log since a savepoint: the entries that were replaced, oldest first.
@@ -141,7 +141,7 @@ impl WriteSet {
             has_restored_nulls: false,
             keys: EntityKeys::default(),
             unchecked: None,
-            checked_at: None,
+            checked: None,
             bases_max: bound!(BASES_MAX).min(bytes_max / 4 / BASE_BYTES),
         }
     }
@@ -452,11 +452,6 @@ impl WriteSet {
         })
     }
 
-    /// Whether these are all the entities that were changed.
-    pub(crate) fn is_within(&self, entities: &BTreeSet<Identity>) -> bool {
-        self.nodes.keys().chain(self.edges.keys()).all(|identity| entities.contains(identity))
-    }
-
     /// Starts a new journal, and returns the last one.
     pub(crate) fn take_journal(&mut self) -> Option<BTreeSet<Identity>> {
         self.journal.replace(BTreeSet::new())
@@ -483,7 +478,7 @@ impl WriteSet {
     }
 
     fn note_write(&mut self, identity: Identity) {
-        self.checked_at = None;
+        self.checked = None;
         if let Some(journal) = self.journal.as_mut().filter(|_| !mutant!(M395)) {
             journal.insert(identity);
         }
@@ -505,14 +500,9 @@ impl WriteSet {
             savepoint.nodes.push((id, self.nodes.get(&id.0).cloned()));
         }
         let bytes = |node: &Option<Arc<Node>>| CHANGE_BYTES + node.as_deref().map_or(0, node_bytes);
-        self.memory.release(self.nodes.get(&id.0).map_or(0, |changed| bytes(&changed.now)));
         self.grown += bytes(&now);
-        let changed = self.nodes.entry(id.0).or_insert(Changed {
-            first: None,
-            is_first: false,
-            now: None,
-            place: None,
-        });
+        let entry = self.nodes.entry(id.0).and_modify(|changed| self.memory.release(bytes(&changed.now)));
+        let changed = entry.or_insert(Changed { first: None, is_first: false, now: None, place: None });
         for (label, index) in &mut self.by_label {
             if now.as_ref().is_some_and(|node| node.labels.contains(label)) {
                 index.insert(id.0);

@@ -32,6 +32,7 @@ pub(super) enum Call {
     /// An encoded `LookRequest`.
     Read {
         window: Option<LeaderWindow>,
+        #[serde(with = "serde_bytes")]
         request: Vec<u8>,
     },
     Admission(AdmissionRequest),
@@ -58,7 +59,7 @@ pub(super) enum Call {
 pub(super) enum Reply {
     Timestamp(Grant),
     /// An encoded `LookResponse`.
-    Read(Vec<u8>),
+    Read(#[serde(with = "serde_bytes")] Vec<u8>),
     Failed {
         code: String,
         message: String,

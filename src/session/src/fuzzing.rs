@@ -9,7 +9,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     calls::Call,
     read::{
-        pushdown::{Applied, RemoteRequest},
+        pushdown::Applied,
+        remote::RemoteRequest,
         transport::{Codec, read_answer, write_answer},
         value_codec::WireValues,
     },

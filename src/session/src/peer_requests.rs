@@ -108,9 +108,9 @@ impl TransactionManager {
             Call::VoterTimestamp { requester, registers_version, report } => {
                 self.timestamps.grant(requester, registers_version, report).await.map(Reply::Timestamp)
             }
-            Call::Term => Ok(Reply::Term(self.router.handle.ask_fence(FenceCommand::Term).await)),
+            Call::Term => Ok(Reply::Term(self.router.handle.fence_request(FenceCommand::Term).await)),
             Call::Admission(request) => Ok(Reply::Admission(self.reads.serve_admission(request).await)),
-            Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.ask_fence(FenceCommand::LogEnd).await)),
+            Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.fence_request(FenceCommand::LogEnd).await)),
             Call::Barrier(fence) => Ok(Reply::Barrier(self.projection.serve_barrier(fence).await)),
             Call::Closed(partitions) => Ok(Reply::Closed(self.closing.serve_closed(&partitions))),
             Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),

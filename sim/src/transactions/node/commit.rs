@@ -133,7 +133,8 @@ impl Commit {
     async fn on_single_node(&self, sim: &Sim, plan: &CommitPlan) -> Option<Fate> {
         // Runs with an upgrade also cover the entries of any size that a level without staging commits this way.
         let can_stage = sim.with(|world| world.profile.upgrade.is_none());
-        let ((rule, entry), reads) = (plan.single_node(can_stage)?, plan.rules().reads());
+        let ((rule, entry), reads) =
+            (plan.single_node(can_stage).map(|(rule, entry)| (rule, entry()))?, plan.rules().reads());
         sim.with(|world| faults::aim_at_single_node_commit(world, reads.partitions().map(partition_of)));
         faults::delay(sim).await;
         let (primary, ticket) = (partition_of(plan.primary()), self.session.ticket());

@@ -53,7 +53,8 @@ pub(crate) fn last_user(row: &[u8]) -> Option<Index> {
 
 /// Writes a superseded version. Its row has pieces of the block, each with its length and followed by the hash of a value.
 pub(crate) fn write(entity: &[u8], when: When, block: &[u8], shares: bool, rows: &mut impl Rows) {
-    let (mut row, values) = (Vec::new(), if shares { large_values(block) } else { Vec::new() });
+    let (mut row, values) =
+        (Vec::with_capacity(rows::HEAD_BYTES_MAX), if shares { large_values(block) } else { Vec::new() });
     rows::put_item(&mut row, when, None, &[]);
     let mut rest = 0;
     if !values.is_empty() {

@@ -29,7 +29,7 @@ pub(crate) fn read_with(
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
     let is_unadmitted = look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(M364);
-    if is_unadmitted && cut::closed_timestamp(view, group, None)? < look.timestamp {
+    if is_unadmitted && cut::closed_timestamp(view, group, None, None)? < look.timestamp {
         return Err(StoreError::NoState(group.0));
     }
     match look.question {

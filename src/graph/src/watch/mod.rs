@@ -246,9 +246,10 @@ impl<S: GraphStore> CachingStore<S> {
         let view = self.store.group_view(group);
         held.begin(&view, group)?;
         let (begun, first) = (held.begun, held.watch.as_ref().and_then(|watch| watch.first_locks(group)));
+        let clock = held.watch.as_ref().filter(|_| is_still).map(|watch| watch.clock);
         drop(held);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-        let closed = cut::closed_timestamp(&view, group, first.as_ref())?;
+        let closed = cut::closed_timestamp(&view, group, clock, first.as_ref())?;
         let mut held = lock(&post);
         let is_same = held.begun == begun;
         held.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
@@ -438,7 +439,7 @@ impl Watch {
                 }
                 (CHANGE, Some(_)) => {
                     self.newest = self.newest.max(changes::timestamp_of(key)?);
-                    self.recent.note(key);
+                    self.recent.note(key.try_into().ok()?);
                 }
                 (HORIZON, Some(row)) => {
                     // A change row may have come and gone within the batch.

@@ -1,11 +1,11 @@
 //! The keys of a partition's latest change rows. They spare a validation the range scan, which seeks in every table of the store.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 
 use kotoba_consensus::raft::GroupId;
 use kotoba_txn::Timestamp;
 
-use crate::changes;
+use crate::changes::{self, ChangeKey};
 
 /// Keys that are kept. An older transaction scans the store.
 const KEYS_MAX: usize = 256;
@@ -14,19 +14,24 @@ const KEYS_MAX: usize = 256;
 pub(super) struct RecentChanges {
     /// All change rows above this timestamp are among the keys.
     floor: Timestamp,
-    keys: BTreeSet<Vec<u8>>,
+    /// In ascending order.
+    keys: VecDeque<ChangeKey>,
 }
 
 impl RecentChanges {
     pub(super) fn new(clock: Timestamp) -> Self {
-        Self { floor: clock, keys: BTreeSet::new() }
+        Self { floor: clock, keys: VecDeque::new() }
     }
 
     /// A change row is about to be written.
-    pub(super) fn note(&mut self, key: &[u8]) {
-        self.keys.insert(key.to_vec());
+    pub(super) fn note(&mut self, key: ChangeKey) {
+        if self.keys.back() < Some(&key) {
+            self.keys.push_back(key);
+        } else if let Err(place) = self.keys.binary_search(&key) {
+            self.keys.insert(place, key);
+        }
         if self.keys.len() > bound!(KEYS_MAX)
-            && let Some(oldest) = self.keys.pop_first()
+            && let Some(oldest) = self.keys.pop_front()
             && let Some(timestamp) = changes::timestamp_of(&oldest).filter(|_| !mutant!(M341))
         {
             self.floor = self.floor.max(timestamp);
@@ -36,7 +41,10 @@ impl RecentChanges {
     /// The keys from `start` on and below `end`, if all are known. A view may not have the latest of them yet.
     pub(super) fn between(&self, group: GroupId, start: Timestamp, end: Timestamp) -> Option<Vec<Vec<u8>>> {
         let range = changes::range(group, start, end);
-        let keys = self.keys.range(range.start..).take_while(|key| range.end.as_ref() > Some(key));
-        (start > self.floor).then(|| keys.cloned().collect())
+        let keys = self
+            .keys
+            .range(self.keys.partition_point(|key| key[..] < range.start[..])..)
+            .take_while(|key| range.end.as_deref() > Some(&key[..]));
+        (start > self.floor).then(|| keys.map(Vec::from).collect())
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use kotoba_error::ClusterError;
+use kotoba_graph::mvcc::ReadOp;
 use kotoba_query::{Expansion, Hop, Node, NodeFilter, Page, Projection, Read, Relationship, Unread};
 use serde::{Deserialize, Serialize};
 
@@ -94,14 +95,23 @@ impl Transaction {
         };
         let (projection, mut counts, mut ids, mut wanted) =
             (&snapshot.projection, Vec::new(), Vec::new(), None);
+        // No node has their keys, so they are recorded for all partitions, together.
+        let mut misses = Vec::new();
         for filter in filters {
             let found = projection.seek_nodes(filter).map_err(|index| wanted = index).ok();
             let found = found.filter(|found| found.len() <= bound!(PROJECTED_PAGE, 2));
             counts.push(found.as_ref().map(Vec::len));
             if let Some(found) = found {
-                self.record_seek(filter, Some(&snapshot));
+                if found.is_empty() && filter.labels.len() == 1 && filter.equal.len() == 1 {
+                    misses.push(values::filter(filter));
+                } else {
+                    self.record_seek(filter, Some(&snapshot));
+                }
                 ids.extend(found.into_iter().map(|id| projection.node_id(id).0));
             }
+        }
+        if !misses.is_empty() {
+            self.record(self.partitions(), &ReadOp::NodesLike(misses));
         }
         wanted.into_iter().for_each(|index| self.environment.want_indexes(&[index]));
         let mut nodes = self.snapshot_nodes(&ids, Blocks::Wanted).await?.into_iter();

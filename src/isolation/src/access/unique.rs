@@ -50,12 +50,11 @@ impl Transaction {
         filters: &[NodeFilter],
     ) -> Result<Vec<Option<Vec<Arc<Node>>>>, ClusterError> {
         let mut found = vec![None; filters.len()];
-        if self.environment.partition_count() == 1
-            || filters.iter().all(|filter| self.unique_key(filter).is_none())
-        {
+        if filters.iter().all(|filter| self.unique_key(filter).is_none()) {
             return Ok(found);
         }
-        if self.may_write() {
+        // With one partition a hint only spares the index scans, which is not worth a projection of its own.
+        if self.may_write() && self.environment.partition_count() > 1 {
             self.environment.want_projection(self.timestamp());
         }
         let Some(projection) = self.any_projection() else { return Ok(found) };

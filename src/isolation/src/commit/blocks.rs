@@ -140,7 +140,7 @@ impl Transaction {
         for (identity, changed) in &self.write_set.nodes {
             let cid = Cid::from_digest(*identity);
             let now = changed.now.as_ref().map(|node| (&node.properties, Some(&node.labels)));
-            let write = self.write(cid, &RowKey::node(cid), changed.first.as_ref(), changed.is_first, now)?;
+            let write = self.write(cid, RowKey::node(cid), changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
                 charge(&write)?;
                 writes.entry(self.environment.partition_of(identity)).or_default().push(write);
@@ -151,7 +151,7 @@ impl Transaction {
             let (cid, source) = (Cid::from_digest(*identity), Cid::from_digest(*source));
             let now = changed.now.as_ref().map(|edge| (&edge.properties, None));
             let place = RowKey::edge(source, label, cid);
-            let write = self.write(cid, &place, changed.first.as_ref(), changed.is_first, now)?;
+            let write = self.write(cid, place, changed.first.as_ref(), changed.is_first, now)?;
             if let Some(write) = write {
                 charge(&write)?;
                 writes.entry(self.environment.partition_of(source.digest())).or_default().push(write);
@@ -168,11 +168,11 @@ impl Transaction {
             first.is_none() && self.write_set.base(identity).is_none()
         };
         let nodes = self.write_set.nodes.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
-        let nodes: BTreeSet<Identity> = nodes.map(|(identity, _)| *identity).collect();
+        let nodes: Vec<Identity> = nodes.map(|(identity, _)| *identity).collect();
         let edges = self.write_set.edges.iter().filter(|(identity, changed)| lacks(&changed.first, identity));
         let edges: Vec<_> =
             edges.map(|(id, changed)| (*id, changed.place.as_ref().map(|place| place.source))).collect();
-        for nodes in Vec::from_iter(nodes).chunks(8 * bound!(NAMED_MAX)) {
+        for nodes in nodes.chunks(8 * bound!(NAMED_MAX)) {
             self.living(nodes.iter().copied().collect())
                 .await?
                 .iter()
@@ -190,7 +190,7 @@ impl Transaction {
     fn write(
         &self,
         identity: Cid,
-        place: &RowKey,
+        place: RowKey,
         first: Option<&Bytes>,
         is_first: bool,
         now: Option<(&Map, Option<&BTreeSet<Arc<str>>>)>,
@@ -201,7 +201,7 @@ impl Transaction {
             for name in self.write_set.nulls(identity.digest()).iter().filter(|_| now.is_some()) {
                 properties.entry(name.clone()).or_insert(kotoba_graph::Value::Null);
             }
-            let labels = now.and_then(|(_, labels)| labels).cloned().unwrap_or_default();
+            let labels = now.and_then(|(_, labels)| labels).unwrap_or(const { &BTreeSet::new() });
             let block = VersionBlock {
                 identity,
                 previous: Cid::from_digest(base.version),
@@ -209,9 +209,9 @@ impl Transaction {
                 deleted: now.is_none(),
                 properties,
             };
-            encoded(block.encode_with(&values::marks(&labels, types))).map(|block| block.to_vec())
+            encoded(block.encode_with(&values::marks(labels, types))).map(|block| block.to_vec())
         };
-        let write = |block, then| Some(Write { place: place.clone(), block, then });
+        let write = |block, then| Some(Write { place, block, then });
         match (first, now) {
             // Created and deleted within the transaction.
             (Some(_), None) => Ok(None),

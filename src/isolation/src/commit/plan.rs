@@ -59,7 +59,7 @@ impl CommitPlan {
     }
 
     /// The condition and the entry of a single-node commit, if that would save anything.
-    pub fn single_node(&self, can_stage: bool) -> Option<(SingleNodeCommit, Entry)> {
+    pub fn single_node(&self, can_stage: bool) -> Option<(SingleNodeCommit, impl FnOnce() -> Entry)> {
         let (Plan { from, primary, writes, reads, .. }, context) = (&self.plan, &self.rules.context);
         let since = context.append_counts.filter(|_| writes.len() == 1 && reads.is_none())?;
         let writes = &writes[primary];
@@ -74,7 +74,7 @@ impl CommitPlan {
             reads: context.reads.reach(),
             deletes_node: writes.iter().any(Write::deletes_node),
         };
-        Some((condition, Entry::Transact { from: *from, reads: Vec::new(), writes: writes.clone() }))
+        Some((condition, || Entry::Transact { from: *from, reads: Vec::new(), writes: writes.clone() }))
     }
 
     /// The coordinator's plan. `tries_one_phase` is asked if one entry may do although other partitions were read.

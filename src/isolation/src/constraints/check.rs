@@ -33,8 +33,14 @@ const PASSES_MAX: u64 = 4096;
 impl Transaction {
     /// Checks the write set against the constraints. The reads of a check that a statement has made are in the read set already.
     pub async fn check(&mut self, constraints: &Constraints) -> Result<(), ClusterError> {
-        let is_checked = self.write_set.checked_at == Some((constraints.version, self.timestamp()));
-        self.check_among(constraints, None, |constraint| constraint.is_unique &= !is_checked).await
+        let now = (constraints.version, self.timestamp());
+        let Some((_, checked)) = self.write_set.checked.as_ref().filter(|(at, _)| *at == now) else {
+            return self.check_among(constraints, None, |_| ()).await;
+        };
+        let written = self.write_set.nodes.keys().chain(self.write_set.edges.keys());
+        let rest = written.filter(|identity| !checked.contains(*identity)).copied().collect();
+        self.check_among(constraints, None, |constraint| constraint.is_unique = false).await?;
+        self.check_among(constraints, Some(&rest), |constraint| constraint.is_required = false).await
     }
 
     /// Checks the uniqueness of what a statement has created. The rest waits for the commit: later statements may still complete a
@@ -46,9 +52,8 @@ impl Transaction {
         }
         let created = self.write_set.take_unchecked();
         self.check_among(&constraints, Some(&created), |constraint| constraint.is_required = false).await?;
-        if self.write_set.is_within(&created) {
-            self.write_set.checked_at = Some((constraints.version, self.timestamp()));
-        }
+        self.write_set.checked =
+            (!created.is_empty()).then_some(((constraints.version, self.timestamp()), created));
         Ok(())
     }
 
@@ -59,35 +64,58 @@ impl Transaction {
         only: Option<&BTreeSet<Identity>>,
         relax: impl Fn(&mut Index) + Send,
     ) -> Result<(), ClusterError> {
+        let (all_nodes, all_edges) =
+            (living(&self.write_set.nodes, only), living(&self.write_set.edges, only));
+        let labels = BTreeSet::from_iter(
+            all_nodes.chunk_by(|one, next| one.labels == next.labels).flat_map(|alike| &alike[0].labels),
+        );
         for (kind, constraint) in &constraints.enforced {
+            if *kind == EntityKind::Node && !labels.contains(&constraint.label) {
+                continue;
+            }
             let mut constraint = constraint.clone();
             relax(&mut constraint);
             if *kind == EntityKind::Relationship {
-                let edges = living(&self.write_set.edges, only, |edge| edge.kind == constraint.label);
+                let edges =
+                    Vec::from_iter(all_edges.iter().filter(|edge| edge.kind == constraint.label).cloned());
                 let breaches = Box::pin(self.edge_breaches(&constraint, &edges)).await?;
                 breaches.into_iter().flatten().next().map_or(Ok(()), Err)?;
                 continue;
             }
-            let mut nodes =
-                living(&self.write_set.nodes, only, |node| node.labels.contains(&constraint.label));
-            if nodes.is_empty() {
-                continue;
-            }
+            let mut nodes = Vec::from_iter(
+                all_nodes.iter().filter(|node| node.labels.contains(&constraint.label)).cloned(),
+            );
             if constraint.is_unique {
-                // A node that keeps its values costs a read of one partition, instead of a search of all for duplicates.
-                let is_old = |node: &&Arc<Node>| self.write_set.nodes[&node.id.0].first.is_none();
-                let old = Vec::from_iter(nodes.iter().filter(is_old).map(|node| node.id.0));
-                let mut stored = old.iter().zip(self.stored_nodes(&old, Blocks::Wanted).await?).peekable();
-                nodes.retain(|node| {
-                    let before = stored.next_if(|(id, _)| **id == node.id.0).and_then(|(_, before)| before);
-                    let before = before.as_ref().and_then(|before| constraint.values_of(&before.node));
-                    before.is_none() || before != constraint.values_of(node) && !mutant!(M267)
-                });
+                self.retain_changed_keys(&constraint, &mut nodes).await?;
             }
             if let Some(breach) = self.breaches(&constraint, &nodes).await?.into_iter().flatten().next() {
                 return Err(breach);
             }
         }
+        Ok(())
+    }
+
+    /// A node that keeps its key costs a read of one partition at most, instead of a search of all for duplicates.
+    async fn retain_changed_keys(
+        &mut self,
+        constraint: &Index,
+        nodes: &mut Vec<Arc<Node>>,
+    ) -> Result<(), ClusterError> {
+        if let Some(snapshot) = self.writer_projection() {
+            let is_kept = |node: &mut Arc<Node>| {
+                snapshot.projection.has_same_key(node, &constraint.label, &constraint.properties)
+            };
+            self.record_nodes(Vec::from_iter(nodes.extract_if(.., is_kept).map(|node| node.id.0)));
+        }
+        let old = Vec::from_iter(
+            nodes.iter().map(|node| node.id.0).filter(|node| !self.write_set.has_created(node)),
+        );
+        let mut stored = old.iter().zip(self.stored_nodes(&old, Blocks::Wanted).await?).peekable();
+        nodes.retain(|node| {
+            let before = stored.next_if(|(id, _)| **id == node.id.0).and_then(|(_, before)| before);
+            let before = before.as_ref().and_then(|before| constraint.values_of(&before.node));
+            before.is_none() || before != constraint.values_of(node) && !mutant!(M267)
+        });
         Ok(())
     }
 
@@ -284,15 +312,10 @@ impl Transaction {
     }
 }
 
-fn living<T>(
-    changes: &BTreeMap<Identity, Changed<T>>,
-    only: Option<&BTreeSet<Identity>>,
-    is_covered: impl Fn(&T) -> bool,
-) -> Vec<Arc<T>> {
-    let covered = |changed: &Changed<T>| changed.now.clone().filter(|now| is_covered(now));
+fn living<T>(changes: &BTreeMap<Identity, Changed<T>>, only: Option<&BTreeSet<Identity>>) -> Vec<Arc<T>> {
     match only {
-        None => changes.values().filter_map(covered).collect(),
-        Some(only) => only.iter().filter_map(|identity| covered(changes.get(identity)?)).collect(),
+        None => changes.values().filter_map(|changed| changed.now.clone()).collect(),
+        Some(only) => only.iter().filter_map(|identity| changes.get(identity)?.now.clone()).collect(),
     }
 }
 

@@ -89,12 +89,12 @@ impl Reads {
         if let Some(residual) = self.residual() {
             // A few other keys join the filter. Mostly nothing passes it, and one round is enough.
             let mut filter = residual.keys.clone();
-            if self.keys.is_one_question() {
+            if self.keys.can_broadcast() {
                 filter.extend(&self.keys);
             }
             let Matches { by_keys, by_predicates } =
                 Box::pin(residual.matches(&filter, start, properties, skipped, reader)).await?;
-            if self.keys.is_one_question() {
+            if self.keys.can_broadcast() {
                 exact.restrict_to(&by_keys);
             }
             // The keys decide where a candidate matches: they resolve locks, so that the older of two transactions wins.

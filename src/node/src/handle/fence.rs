@@ -24,7 +24,10 @@ pub enum FenceCommand {
 
 impl NodeHandle {
     /// Sends a command and waits for its answer. A stopping node gives the default, which promises nothing.
-    pub async fn ask_fence<T: Default>(&self, command: impl FnOnce(oneshot::Sender<T>) -> FenceCommand) -> T {
+    pub async fn fence_request<T: Default>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> FenceCommand,
+    ) -> T {
         let (reply, answer) = oneshot::channel();
         match self.send(Command::Fence(command(reply))).await {
             Ok(()) => answer.await.unwrap_or_default(),

@@ -9,6 +9,7 @@ const ENTRY_BYTES: usize = 256;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dictionary {
+    /// By length first, so that most comparisons read no text.
     sorted: Sequence<(Arc<str>, u32)>,
     names: Directory<str>,
     pub(super) bytes: usize,
@@ -39,6 +40,8 @@ impl Dictionary {
     }
 
     fn rank(&self, name: &str) -> usize {
-        self.sorted.partition_point(|(other, _)| **other < *name)
+        self.sorted.partition_point(|(other, _)| {
+            other.len().cmp(&name.len()).then_with(|| other.bytes().cmp(name.bytes())).is_lt()
+        })
     }
 }

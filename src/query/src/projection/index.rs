@@ -160,7 +160,11 @@ impl IndexKey {
 
     /// The entry of an entity, if the index has one for it.
     pub(super) fn entry(&self, table: &Table, id: DenseId) -> Option<Entry> {
-        if !table.has_tags(id, self.tag_in(table)?.as_slice()) {
+        if self
+            .tag
+            .as_ref()
+            .is_some_and(|tag| table.tags_of(id).iter().all(|own| table.tags.name(*own) != tag))
+        {
             return None;
         }
         if self.properties.is_empty() {

@@ -6,7 +6,7 @@ use super::{Bounds, Cell, DenseId, End, EntityKind, IndexKey, Projection};
 use crate::{
     eval::equal,
     graph::{Direction, Expansion, NodeFilter},
-    value::NodeId,
+    value::{Node, NodeId, Value},
 };
 
 /// Nodes of a label up to which a seek needs no index.
@@ -72,6 +72,18 @@ impl Projection {
         pages.get(page).inspect(|page| table.scan_page(**page, &labels, &mut ids));
         ids.retain(|id| self.may_have_values(*id, filter));
         (ids, page + 1 < pages.len())
+    }
+
+    /// Whether the projection has a node with a label, and with the same values for some properties as `node` has.
+    #[doc(hidden)]
+    pub fn has_same_key(&self, node: &Node, label: &str, properties: &[Arc<str>]) -> bool {
+        let (table, Some(id)) = (&self.nodes, self.find_node(node.id)) else { return false };
+        let is_same = |name: &Arc<str>| {
+            let cell = table.properties.number(name).map(|property| table.cell(id, property));
+            matches!(cell, Some(Cell::Value(own)) if !matches!(own, Value::Null) && node.properties.get(name) == Some(&own))
+        };
+        table.tags_of(id).iter().any(|tag| **table.tags.name(*tag) == *label)
+            && properties.iter().all(is_same)
     }
 
     fn may_have_values(&self, node: DenseId, filter: &NodeFilter) -> bool {

@@ -27,7 +27,7 @@ impl Transaction {
         else {
             return Ok(None);
         };
-        let until = router.deadline();
+        let (entry, until) = (entry(), router.deadline());
         let turn = self.manager.proposer.turn(until).await?;
         let bytes = committer.before(rules.header_of(&entry).before(in_session(&turn.session(), &entry)));
         probe::trace(Event::Proposed { attempt: rules.attempt(), entry: &bytes });

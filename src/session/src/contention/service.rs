@@ -20,7 +20,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use crate::{
     commit::proposal::ANSWER,
     locks::resolver::{IntentResolver, lock_timeout},
-    read::{pushdown::RemoteRequest, transport::ReadService},
+    read::{remote::RemoteRequest, transport::ReadService},
 };
 
 /// The metadata of a timestamp's response. The released message can get no new field.

@@ -281,7 +281,7 @@ impl Builder {
             return None;
         }
         self.fenced_at = Some(Instant::now());
-        let (fence, voters) = manager.router.handle.ask_fence(FenceCommand::Create).await?;
+        let (fence, voters) = manager.router.handle.fence_request(FenceCommand::Create).await?;
         let timestamp = manager.timestamps.allocate_timestamp(Instant::now() + ADMISSION).await.ok()?;
         Some((StandingFence { fence, voters }, timestamp))
     }

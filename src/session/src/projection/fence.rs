@@ -124,7 +124,7 @@ impl ProjectionService {
 
     async fn log_end_at(&self, peer: PeerId, within: Duration) -> Result<Option<LogEnd>, ClusterError> {
         if peer == self.router.peer() {
-            return Ok(self.router.handle.ask_fence(FenceCommand::LogEnd).await);
+            return Ok(self.router.handle.fence_request(FenceCommand::LogEnd).await);
         }
         match calls::send(&self.router, peer, || Call::LogEnd, within).await? {
             Some(Reply::LogEnd(end)) => Ok(end),

@@ -117,7 +117,7 @@ impl ReadService {
         let is_fenced = match fence.filter(|_| handle.shared.level() >= FeatureLevel::CHANGE_ROWS) {
             Some(index) => {
                 let groups = partitions.iter().map(|(partition, _)| partition.group()).collect();
-                handle.ask_fence(|reply| FenceCommand::Accept { groups, index, reply }).await
+                handle.fence_request(|reply| FenceCommand::Accept { groups, index, reply }).await
             }
             None => false,
         };

@@ -10,6 +10,7 @@
 //! | `fan_out` | the compact form of one small read of many partitions |
 //! | `batch_gate` | lets concurrent fan-outs share frames |
 //! | `row_cache` | decides which tables are kept in memory |
+//! | `remote` | requests to a whole node |
 //! | `pushdown` | fragments on other nodes |
 //! | `value_codec` | query values between nodes |
 
@@ -18,6 +19,7 @@ mod batch_gate;
 pub(super) mod fan_out;
 pub(super) mod names;
 pub(crate) mod pushdown;
+pub(crate) mod remote;
 pub(crate) mod requests;
 pub(super) mod row_cache;
 pub(crate) mod scan;

@@ -1,15 +1,14 @@
-//! Remote requests, which cover many partitions of another node at once: pushdown, from feature level 4.
+//! Pushdown: another node applies a fragment of a statement to its partitions.
 //!
-//! These only save work. If one fails, for whatever reason, the reader falls back to plain read requests.
+//! That only saves work. If it fails, for whatever reason, the reader falls back to plain read requests.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupMap, Index, PeerId},
 };
-use kotoba_db_cluster_proto::v1;
 use kotoba_isolation::{
     access::scan::Part,
     errors::cluster_error,
@@ -22,36 +21,20 @@ use kotoba_rpc::{
     wire::errors,
 };
 use kotoba_txn::Timestamp;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use super::{
+    remote::{RemoteRequest, unreadable},
     scan::Scan,
-    transport::{ReadService, ResponseSize},
     value_codec::WireValues,
 };
 use crate::{
     TransactionManager,
-    contention::LockRequest,
     statement::{
         autocommit::{context, to_cluster_error},
         planning::reserve_plan,
     },
 };
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RemoteRequest {
-    /// The invalidations of a read cache, which earlier versions ask for. Refused.
-    Invalidations,
-    /// Returns [`Applied`].
-    Apply(Apply),
-    /// Returns a list of [`Listing`](crate::supervision::registry::Listing). Earlier versions refuse this and the next as
-    /// unreadable.
-    List,
-    /// Returns [`Terminations`](crate::supervision::registry::Terminations).
-    Terminate(Vec<u64>),
-    /// Returns an optional [`LockStatus`](kotoba_txn::LockStatus). Earlier versions refuse it too.
-    Lock(LockRequest),
-}
 
 /// Applies a fragment to one page of each part.
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,7 +86,7 @@ impl TransactionManager {
         (parts.len() == count).then_some(Outcome { rows, parts })
     }
 
-    async fn apply_here(
+    pub(super) async fn apply_here(
         &self,
         Apply { timestamp, scan, parts, text, parameters }: Apply,
     ) -> Result<Applied, ClusterError> {
@@ -138,51 +121,4 @@ impl TransactionManager {
         let rows: Option<_> = rows.iter().map(|row| WireValues::of(row)).collect();
         Ok(Applied { rows: rows.ok_or_else(|| errors::malformed("a row cannot be sent"))?, parts: ends })
     }
-
-    /// Serves another node's remote request.
-    pub(crate) async fn serve_remote_request(
-        self: &Arc<Self>,
-        request: &[u8],
-    ) -> Result<Vec<u8>, ClusterError> {
-        match postcard::from_bytes(request).map_err(|_| unreadable())? {
-            RemoteRequest::Invalidations => Err(unreadable()),
-            RemoteRequest::Apply(apply) => {
-                // The job is cancelled with the request: when its statement ends, or its coordinator dies.
-                let manager = Arc::clone(self);
-                self.job(Box::pin(async move { Ok(encoded(&manager.apply_here(apply).await?)) })).await?
-            }
-            RemoteRequest::List => Ok(encoded(&self.registry.list())),
-            RemoteRequest::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),
-            RemoteRequest::Lock(request) => Ok(encoded(&self.locks.serve(request).await)),
-        }
-    }
-}
-
-impl ReadService {
-    /// `None`: the node is down, or does not know the remote request.
-    pub(crate) async fn send_remote<T: DeserializeOwned>(
-        &self,
-        peer: PeerId,
-        remote: &RemoteRequest,
-        within: Duration,
-    ) -> Option<T> {
-        let request = v1::LookRequest { errand: encoded(remote).into(), ..v1::LookRequest::default() };
-        let size = match remote {
-            RemoteRequest::Lock(_) => ResponseSize::Small,
-            _ => ResponseSize::Any,
-        };
-        let answers = self.request(peer, request, size, self.window.get(), within).await;
-        let answers = answers
-            .inspect_err(|error| kotoba_runtime::debug!(peer = peer.0, %error, "a request failed"))
-            .ok()?;
-        postcard::from_bytes(&answers.first()?.looked).ok()
-    }
-}
-
-fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data always encodes")
-}
-
-fn unreadable() -> ClusterError {
-    errors::malformed("a remote request of a transaction cannot be read")
 }

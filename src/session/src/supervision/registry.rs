@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::activity::{Abort, Activity};
 use crate::{
     TransactionManager,
-    read::{pushdown::RemoteRequest, value_codec::WireValues},
+    read::{remote::RemoteRequest, value_codec::WireValues},
 };
 
 const ID_PREFIX: &str = "neo4j-transaction-";

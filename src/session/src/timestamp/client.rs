@@ -207,7 +207,7 @@ impl TimestampClient {
             true => Call::VoterTimestamp {
                 requester,
                 registers_version,
-                report: self.router.handle.ask_fence(FenceCommand::Term).await,
+                report: self.router.handle.fence_request(FenceCommand::Term).await,
             },
             false => Call::Timestamp { is_for_leader: requester == Requester::Leader, registers_version },
         };

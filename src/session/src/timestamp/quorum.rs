@@ -54,7 +54,7 @@ impl QuorumCheck {
     }
 
     async fn confirm_by_terms(&mut self, router: &Router, requests: &[Option<TermReport>]) -> Option<Index> {
-        let (leadership, peers) = router.handle.ask_fence(FenceCommand::Leadership).await?;
+        let (leadership, peers) = router.handle.fence_request(FenceCommand::Leadership).await?;
         let polled = leadership.to_poll(requests, self.failures);
         if !polled.is_empty() && self.polls_from > Some(Instant::now()) {
             return None;

@@ -76,6 +76,13 @@ impl Batch {
         Self { bytes: Vec::with_capacity(changes * ROW_BYTES), changes: Vec::with_capacity(changes) }
     }
 
+    /// Makes room for so many more changes.
+    #[doc(hidden)]
+    pub fn reserve(&mut self, changes: usize) {
+        self.bytes.reserve(changes * ROW_BYTES);
+        self.changes.reserve(changes);
+    }
+
     /// Sets a key.
     #[expect(clippy::needless_pass_by_value, reason = "the released interface")]
     pub fn put(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
@@ -117,6 +124,7 @@ impl Batch {
     }
 
     /// Adds the removal of a key, and returns its place.
+    #[inline]
     #[doc(hidden)]
     pub fn push(&mut self, key: &[u8], before: Known) -> usize {
         let key = self.append(&[key]);
@@ -125,6 +133,7 @@ impl Batch {
     }
 
     /// Gives a change another value, or makes it a removal.
+    #[inline]
     #[doc(hidden)]
     pub fn rewrite(&mut self, at: usize, parts: Option<&[&[u8]]>) {
         self.changes[at].value = parts.map(|parts| match parts.iter().map(|part| part.len()).sum() {

@@ -80,7 +80,8 @@ impl Leaf {
     }
 
     pub(super) fn insert(&mut self, at: usize, row: Row<'_>) {
-        if !self.has_room_for(&row) || self.large.len() == 2 * ROWS_MAX {
+        let has_garbage = self.used < self.records.len();
+        if has_garbage && !self.has_room_for(&row) || self.large.len() == 2 * ROWS_MAX {
             self.tidy();
         }
         let record = u32::try_from(self.records.len()).expect("keys are far smaller");

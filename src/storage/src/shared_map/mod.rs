@@ -67,6 +67,15 @@ impl SharedMap {
         self.0.get(leaf).map_or(Err(0), |(_, rows)| rows.find(key)).map(place).map_err(place)
     }
 
+    /// The same without a search, for keys that come and go in ascending order, as those of change rows and locks do.
+    fn find_at_ends(&self, key: &[u8]) -> Option<Result<Place, Place>> {
+        let ((_, first), (_, last)) = self.0.first().zip(self.0.last())?;
+        if last.row(last.len() - 1).key < key {
+            return Some(Err(Place { leaf: self.0.len() - 1, row: last.len() }));
+        }
+        (first.row(0).key == key).then_some(Ok(Place { leaf: 0, row: 0 }))
+    }
+
     /// The row at a place that [`SharedMap::find`] found.
     fn row(&self, at: Place) -> Row<'_> {
         self.0[at.leaf].1.row(at.row)
@@ -96,7 +105,7 @@ impl SharedMap {
 
     /// Puts a row behind what has become of it so far. Returns what the rows cost more.
     pub fn change(&mut self, row: Row<'_>) -> isize {
-        let found = self.find(row.key);
+        let found = self.find_at_ends(row.key).unwrap_or_else(|| self.find(row.key));
         let before = found.ok().map(|place| self.row(place));
         let row = row.after(before);
         let more = more_cost(before, row);
@@ -117,10 +126,14 @@ impl SharedMap {
     /// Adds a row where [`SharedMap::find`] said that it is missing.
     fn insert(&mut self, at: Place, row: Row<'_>) {
         let leaves = Arc::make_mut(&mut self.0);
+        let is_last = at.leaf + 1 == leaves.len();
         let Some((first, leaf)) = leaves.get_mut(at.leaf) else {
             return leaves.push(listed(Leaf::of(once(row))));
         };
         if leaf.is_full_for(&row) {
+            if is_last && at.row == leaf.len() {
+                return leaves.push(listed(Leaf::with_room(once(row), 2 * ROWS_MAX)));
+            }
             let (rows, half) =
                 (leaf.rows(0..at.row).chain(once(row)).chain(leaf.rows(at.row..leaf.len())), leaf.len() / 2);
             let halves = [Leaf::of(rows.clone().take(half)), Leaf::of(rows.skip(half))];

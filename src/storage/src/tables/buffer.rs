@@ -21,6 +21,9 @@ use super::{
     tree::Version,
 };
 
+/// Rows of a batch that go to the memtables together, while they are in the CPU cache.
+const ROWS_AT_ONCE: usize = 512;
+
 /// A group's rows in memory, and where those on disk are.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
@@ -132,22 +135,20 @@ impl Buffer {
     }
 
     pub(super) fn commit<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) {
-        let mut last: Option<(GroupKey, &mut Group)> = None;
-        for change in changes {
-            let key = GroupKey::of(change.key);
-            let group = match last.take() {
-                // Nearly always the same one.
-                Some((known, group)) if known == key => group,
-                _ => self.groups.entry(key).or_insert_with(|| {
-                    let space = self.next_space;
-                    self.next_space = space.next();
-                    Group::new(space)
-                }),
-            };
+        let mut changes = changes.peekable();
+        let mut rows = Vec::with_capacity(changes.size_hint().0.min(ROWS_AT_ONCE));
+        while let Some(key) = changes.peek().map(|change| GroupKey::of(change.key)) {
+            let own = std::iter::from_fn(|| changes.next_if(|change| GroupKey::of(change.key) == key));
+            rows.clear();
+            rows.extend(own.take(ROWS_AT_ONCE).map(|change| Row { key: key.strip(change.key), ..change }));
+            let group = self.groups.entry(key).or_insert_with(|| {
+                let space = self.next_space;
+                self.next_space = space.next();
+                Group::new(space)
+            });
             let before = group.changed.bytes();
-            group.changed.change(Row { key: key.strip(change.key), ..change });
+            group.changed.apply(&rows);
             self.changed_bytes = self.changed_bytes + group.changed.bytes() - before;
-            last = Some((key, group));
         }
         self.committed += 1;
     }

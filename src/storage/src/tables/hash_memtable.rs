@@ -10,12 +10,15 @@ use kotoba_base::hashed::HashMap;
 
 use super::row::{Row, head, more_cost};
 
-/// Bytes of records: whoever has to sort them keeps others waiting, and these are some ten thousand small rows.
-const BYTES_MAX: usize = 1 << 20;
+/// Whoever sorts a memtable keeps others waiting, about as long as a large log entry does.
+const BYTES_MAX: usize = 8 << 20;
+const ROWS_MAX: usize = 48 << 10;
 const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_MAX: usize = 16 << 10;
 /// Bytes that rows which are gone may take, beside a quarter of all.
 const WASTE_BYTES: usize = 1 << 10;
+/// Keys that are equal in so many bytes are compared as a whole.
+const RADIX_BYTES_MAX: usize = 64;
 
 /// Where a record begins.
 #[derive(Clone, Copy)]
@@ -29,8 +32,7 @@ struct Place {
 pub(super) struct HashMemtable {
     places: HashMap<u32, Place>,
     records: Records,
-    /// With the first bytes of their keys.
-    sorted: OnceLock<Vec<(u64, Place)>>,
+    sorted: OnceLock<Vec<Place>>,
 }
 
 #[derive(Default)]
@@ -46,7 +48,7 @@ struct Records {
 
 impl fmt::Debug for HashMemtable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Pile of {} rows", self.places.len())
+        write!(f, "HashMemtable of {} rows", self.places.len())
     }
 }
 
@@ -65,6 +67,7 @@ impl HashMemtable {
         let Self { places, records, sorted } = self;
         if sorted.get().is_some()
             || records.bytes > BYTES_MAX
+            || places.len().max(records.large.len()) >= ROWS_MAX
             || records.wasted > WASTE_BYTES + records.bytes / 4
         {
             return None;
@@ -95,22 +98,35 @@ impl HashMemtable {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = Row<'p>> + use<'p> {
-        let key_at = |place| self.records.row(place).key;
-        let number = |key: &[u8]| u64::from_be_bytes(head(key));
-        let sorted = self.sorted.get_or_init(|| {
-            let mut sorted: Vec<_> =
-                self.places.values().map(|&place| (number(key_at(place)), place)).collect();
-            sorted.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| key_at(a.1).cmp(key_at(b.1))));
-            sorted
-        });
-        let before = |key: &[u8]| {
-            let first = number(key);
-            sorted.partition_point(|&(other, place)| {
-                other.cmp(&first).then_with(|| key_at(place).cmp(key)).is_lt()
-            })
-        };
+        let sorted = self.sorted.get_or_init(|| self.sort());
+        let before = |key: &[u8]| sorted.partition_point(|&place| self.records.row(place).key < key);
         let rows = sorted.get(before(start)..end.map_or(sorted.len(), before)).unwrap_or_default();
-        rows.iter().map(|&(_, place)| self.records.row(place))
+        rows.iter().map(|&place| self.records.row(place))
+    }
+
+    /// Sorts by eight bytes of the keys at a time, so that a comparison reads no record. Index keys have long common prefixes.
+    fn sort(&self) -> Vec<Place> {
+        let key_at = |place| self.records.row(place).key;
+        let mut rows = Vec::from_iter(self.places.values().map(|&place| (0, place)));
+        let mut unsorted = vec![(0..rows.len(), 0)];
+        while let Some((range, depth)) = unsorted.pop() {
+            let (mut start, rows) = (range.start, &mut rows[range]);
+            if rows.len() < 8 || depth == RADIX_BYTES_MAX {
+                rows.sort_unstable_by_key(|(_, place)| key_at(*place));
+                continue;
+            }
+            for (digit, place) in &mut *rows {
+                *digit = u64::from_be_bytes(head(key_at(*place).get(depth..).unwrap_or_default()));
+            }
+            rows.sort_unstable_by_key(|(digit, _)| *digit);
+            for alike in rows.chunk_by(|one, next| one.0 == next.0) {
+                unsorted.extend(
+                    (alike.len() > 1).then(|| (start..start + alike.len(), depth + size_of::<u64>())),
+                );
+                start += alike.len();
+            }
+        }
+        rows.iter().map(|(_, place)| *place).collect()
     }
 }
 

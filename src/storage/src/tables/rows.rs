@@ -1,25 +1,32 @@
 //! The changed rows of a group. A clone costs a pointer, and stays as it is.
 //!
-//! They begin as a hash memtable. Once they are read in order, or changed while somebody has a clone, they are kept sorted.
+//! Keys with the same first byte share a memtable. It begins as a hash memtable, and is kept sorted once it is scanned, or changed while
+//! somebody has a clone. Most of a graph's tables, such as those of its history, are not scanned before their flush.
 
 use std::sync::Arc;
 
 use super::{hash_memtable::HashMemtable, row::Row};
 use crate::shared_map::SharedMap;
 
+/// The first byte of a key.
+type Prefix = Option<u8>;
+
 /// Their keys are without the group's name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
-    held: Held,
+    /// In ascending order.
+    memtables: Arc<Vec<(Prefix, Memtable)>>,
     bytes: usize,
 }
 
-#[derive(Clone, Debug, Default)]
-enum Held {
-    #[default]
-    Nothing,
-    Piled(Arc<HashMemtable>),
+#[derive(Clone, Debug)]
+enum Memtable {
+    Hashed(Arc<HashMemtable>),
     Sorted(SharedMap),
+}
+
+fn find(memtables: &[(Prefix, Memtable)], key: &[u8]) -> Result<usize, usize> {
+    memtables.binary_search_by_key(&key.first().copied(), |(prefix, _)| *prefix)
 }
 
 impl Rows {
@@ -29,58 +36,88 @@ impl Rows {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
-        match &self.held {
-            Held::Nothing => None,
-            Held::Piled(hash_memtable) => hash_memtable.get(key),
-            Held::Sorted(map) => map.get(key),
+        match &self.memtables[find(&self.memtables, key).ok()?].1 {
+            Memtable::Hashed(memtable) => memtable.get(key),
+            Memtable::Sorted(map) => map.get(key),
         }
     }
 
     /// Those from `start`, which is included, to `end`, which is not; `None`: to the last.
     pub(super) fn range<'r>(
         &'r self,
-        start: &[u8],
-        end: Option<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = Row<'r>> + use<'r> {
-        let (piled, sorted) = match &self.held {
-            Held::Nothing => (None, None),
-            Held::Piled(hash_memtable) => (Some(hash_memtable.range(start, end)), None),
-            Held::Sorted(map) => (None, Some(map.range(start, end))),
-        };
-        Either(piled, sorted)
+        start: &'r [u8],
+        end: Option<&'r [u8]>,
+    ) -> impl DoubleEndedIterator<Item = Row<'r>> {
+        let memtables = &self.memtables[find(&self.memtables, start).unwrap_or_else(|next| next)..];
+        let count = memtables.partition_point(|(prefix, _)| end.is_none_or(|end| prefix.as_slice() < end));
+        memtables[..count].iter().flat_map(move |(_, memtable)| match memtable {
+            Memtable::Hashed(memtable) => Either::Left(memtable.range(start, end)),
+            Memtable::Sorted(map) => Either::Right(map.range(start, end)),
+        })
     }
 
-    pub(super) fn change(&mut self, row: Row<'_>) {
-        let more = loop {
-            self.held = match &mut self.held {
-                Held::Nothing => Held::Piled(Arc::default()),
-                Held::Piled(hash_memtable) => match Arc::get_mut(hash_memtable)
-                    .and_then(|hash_memtable| hash_memtable.change(row))
-                {
-                    Some(more) => break more,
-                    None => Held::Sorted(SharedMap::of(&hash_memtable.range(&[], None).collect::<Vec<_>>())),
-                },
-                Held::Sorted(map) => break map.change(row),
-            };
-        };
-        self.bytes = self.bytes.checked_add_signed(more).expect("a row costs what it did when it came");
+    /// Applies changes memtable by memtable. [`Arc::get_mut`] for each row would wait for the cache misses of the one before.
+    pub(super) fn apply(&mut self, changes: &[Row<'_>]) {
+        let memtables = Arc::make_mut(&mut self.memtables);
+        let mut order = Vec::from_iter(changes.iter().map(|row| (row.key.first().copied(), row)));
+        order.sort_by_key(|(prefix, _)| *prefix);
+        for run in order.chunk_by(|one, next| one.0 == next.0) {
+            let (prefix, first) = run[0];
+            let place = find(memtables, first.key).unwrap_or_else(|place| {
+                memtables.insert(place, (prefix, Memtable::Hashed(Arc::default())));
+                place
+            });
+            let more = memtables[place].1.apply(run.iter().map(|(_, row)| **row));
+            self.bytes = self.bytes.checked_add_signed(more).expect("a row costs what it did when it came");
+        }
     }
 }
 
-/// One of two iterators, or none.
-struct Either<A, B>(Option<A>, Option<B>);
+impl Memtable {
+    /// Returns what the rows cost more.
+    fn apply<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) -> isize {
+        let (mut changes, mut more) = (changes.peekable(), 0);
+        if let Self::Hashed(shared) = self {
+            if let Some(memtable) = Arc::get_mut(shared) {
+                while let Some(cost) = changes.peek().and_then(|row| memtable.change(*row)) {
+                    more += cost;
+                    changes.next();
+                }
+            }
+            if changes.peek().is_some() {
+                *self = Self::Sorted(SharedMap::of(&Vec::from_iter(shared.range(&[], None))));
+            }
+        }
+        if let Self::Sorted(map) = self {
+            more += changes.map(|row| map.change(row)).sum::<isize>();
+        }
+        more
+    }
+}
+
+/// One of two iterators.
+enum Either<A, B> {
+    Left(A),
+    Right(B),
+}
 
 impl<A: Iterator, B: Iterator<Item = A::Item>> Iterator for Either<A, B> {
     type Item = A::Item;
 
     fn next(&mut self) -> Option<A::Item> {
-        self.0.as_mut().map_or_else(|| self.1.as_mut()?.next(), A::next)
+        match self {
+            Self::Left(rows) => rows.next(),
+            Self::Right(rows) => rows.next(),
+        }
     }
 }
 
 impl<A: DoubleEndedIterator, B: DoubleEndedIterator<Item = A::Item>> DoubleEndedIterator for Either<A, B> {
     fn next_back(&mut self) -> Option<A::Item> {
-        self.0.as_mut().map_or_else(|| self.1.as_mut()?.next_back(), A::next_back)
+        match self {
+            Self::Left(rows) => rows.next_back(),
+            Self::Right(rows) => rows.next_back(),
+        }
     }
 }
 
@@ -101,11 +138,11 @@ mod tests {
     }
 
     fn put(rows: &mut Rows, key: &[u8], value: Option<&Bytes>) {
-        rows.change(Row { key, value: value.map(Value::of), fresh: true });
+        rows.apply(&[Row { key, value: value.map(Value::of), fresh: true }]);
     }
 
-    fn is_piled(rows: &Rows) -> bool {
-        matches!(rows.held, Held::Piled(_))
+    fn is_hashed(rows: &Rows) -> bool {
+        rows.memtables.iter().all(|(_, memtable)| matches!(memtable, Memtable::Hashed(_)))
     }
 
     proptest! {
@@ -116,7 +153,11 @@ mod tests {
             unseen in 0_usize..600,
             steps in proptest::collection::vec((0_u16..400, any::<u16>()), 1..600),
         ) {
-            let key_of = |id: u16| [&[0; 30][..30 * usize::from(id % 2)], &id.to_be_bytes()].concat();
+            let key_of = |id: u16| match id {
+                0 => Vec::new(),
+                1..4 => vec![id as u8],
+                _ => [&[(id % 5) as u8; 30][..30 * usize::from(id % 2)], &id.to_be_bytes()].concat(),
+            };
             let (mut rows, mut twin, mut clones) = (Rows::default(), Twin::new(), Vec::new());
             for (step, (id, number)) in steps.into_iter().enumerate() {
                 let key = key_of(id % keys);
@@ -124,7 +165,7 @@ mod tests {
                 let times = [0, 1, 1, 1, 40, 257].get(usize::from(number % 7));
                 let value = times.map(|&times| Bytes::from(number.to_le_bytes().repeat(times)));
                 let fresh = number % 5 < 3;
-                rows.change(row_of((&key, &(value.clone(), fresh))));
+                rows.apply(&[row_of((&key, &(value.clone(), fresh)))]);
                 let fresh = twin.remove(&key).map_or(fresh, |(_, fresh)| fresh);
                 if value.is_some() || !fresh {
                     twin.insert(key, (value, fresh));
@@ -147,6 +188,24 @@ mod tests {
     }
 
     #[test]
+    fn a_scan_sorts_only_its_own_prefix_and_a_batch_keeps_its_order() {
+        let (mut rows, values) = (Rows::default(), [b"old", b"new"].map(|value| Bytes::from_static(value)));
+        let batch = values.each_ref().map(|value| {
+            [b"c1", b"b1", b"a1"].map(|key| Row { key, value: Some(Value::of(value)), fresh: true })
+        });
+        for _ in 0..2 {
+            rows.apply(batch.as_flattened());
+            assert!(rows.range(b"b", Some(b"c")).eq([batch[1][1]]));
+        }
+        assert!(
+            rows.memtables
+                .iter()
+                .map(|(_, memtable)| matches!(memtable, Memtable::Sorted(_)))
+                .eq([false, true, false])
+        );
+    }
+
+    #[test]
     fn keys_with_the_same_hash_are_different_rows() {
         let mut seen = BTreeMap::new();
         let twins = |key: [u8; 4]| Some((seen.insert(hash(&key), key)?, key));
@@ -166,19 +225,19 @@ mod tests {
             put(&mut rows, &id.wrapping_sub(1).to_be_bytes(), None);
             put(&mut rows, &id.to_be_bytes(), Some(&value));
         }
-        assert!(is_piled(&rows));
+        assert!(is_hashed(&rows));
         assert_eq!(rows.range(&[], None).count(), 2);
     }
 
     #[test]
-    fn a_pile_is_bounded_also_where_large_values_replace_each_other() {
+    fn a_hash_memtable_is_bounded_also_where_large_values_replace_each_other() {
         let (small, large) = (Bytes::from(vec![7; 100]), Bytes::from(vec![7; 1000]));
         let (mut growing, mut replaced) = (Rows::default(), Rows::default());
         for id in 0..70_000_u32 {
             put(&mut growing, &id.to_be_bytes(), Some(&small));
             put(&mut replaced, b"one", Some(&large));
         }
-        assert!(!is_piled(&growing) && !is_piled(&replaced));
+        assert!(!is_hashed(&growing) && !is_hashed(&replaced));
         assert_eq!([growing, replaced].map(|rows| rows.range(&[], None).count()), [70_000, 1]);
     }
 }

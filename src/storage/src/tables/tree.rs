@@ -41,7 +41,7 @@ use super::{
     lookup_cache::{EmptyRanges, LookupCache},
     manifest::Current,
     sections,
-    table_filter::Newest,
+    table_filter::{Probe, TableFilters},
     throttle::{CompactionThrottle, OVERDUE_MAX},
 };
 
@@ -64,7 +64,9 @@ pub(super) struct Tree {
     tables: AnyTree,
     scheduler: Mutex<Scheduler>,
     living: Arc<CompactionFilter>,
-    newest: Newest,
+    filters: TableFilters,
+    /// More rows than a flush of the write buffer has. A bulk write gets no filter.
+    filtered_rows_max: usize,
     lookups: Arc<LookupCache>,
     /// Counts the versions.
     versions: AtomicU64,
@@ -130,13 +132,12 @@ impl Tree {
         let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
         sequence.set(next);
         visible.set(next);
-        // Six bits for each of the smallest rows that there are.
-        let newest = Newest::new(usize::try_from(options.write_buffer_bytes / 128).unwrap_or(usize::MAX));
         Ok(Self {
             tables,
             scheduler: Mutex::default(),
             living,
-            newest,
+            filters: TableFilters::default(),
+            filtered_rows_max: usize::try_from(options.write_buffer_bytes / 64).unwrap_or(usize::MAX),
             lookups: Arc::new(LookupCache::new(lookup_bytes as usize)),
             versions: AtomicU64::new(1),
             leftovers: Leftovers::new(directory),
@@ -160,20 +161,29 @@ impl Tree {
         let tables = tree.current_version();
         self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).insert_all();
-        let sifted = self.newest.sift(&newest);
+        self.filters.retain(&newest);
         let overdue = newest.len().saturating_sub(LEVEL_0_TABLES);
         self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
         if generation.damaged.load(Relaxed) {
             self.hurry();
         }
         let runs = tables.iter_levels().flat_map(|level| level.iter());
-        let runs = sifted.sort(runs.map(|run| (run.iter().map(lsm_tree::Table::id), Arc::clone(run))));
+        let runs = Vec::from_iter(
+            runs.map(|run| (self.filters.of_run(run.iter().map(lsm_tree::Table::id)), Arc::clone(run))),
+        );
         let (lookups, version) = (Arc::clone(&self.lookups), self.versions.fetch_add(1, Relaxed));
         let find = move |key: &[u8]| {
             let hash = standard_bloom::Builder::get_hash(key);
-            let mut tables = runs.that_may_hold(hash).filter_map(|run| run.get_for_key(key)).peekable();
-            if let Some(known) = tables.peek().map_or(Some(None), |_| lookups.get(version, key, hash)) {
+            if let Some(known) = lookups.get(version, key, hash) {
                 return Ok(known);
+            }
+            let probe = Probe::new(hash);
+            let runs = runs
+                .iter()
+                .filter(|(filter, _)| filter.as_ref().is_none_or(|filter| filter.may_hold(&probe)));
+            let mut tables = runs.filter_map(|(_, run)| run.get_for_key(key)).peekable();
+            if tables.peek().is_none() {
+                return Ok(None);
             }
             let row = tables.find_map(|table| table.get(key, SeqNo::MAX, hash).transpose()).transpose()?;
             let value = row.as_ref().filter(|row| !row.is_tombstone()).map(|row| &row.value[..]);
@@ -202,12 +212,14 @@ impl Tree {
         &self,
         rows: impl Iterator<Item = (K, Option<V>)>,
     ) -> Result<(), Error> {
-        let part = self.newest.part();
+        let mut hashes = Vec::new();
         let before = self.newest_tables();
         let mut ingestion = self.tables.ingestion().map_err(failed("write"))?;
         for (key, value) in rows {
             let key = key.into();
-            part.add(standard_bloom::Builder::get_hash(&key));
+            hashes.extend(
+                (hashes.len() < self.filtered_rows_max).then(|| standard_bloom::Builder::get_hash(&key)),
+            );
             match value {
                 Some(value) => ingestion.write(key, value),
                 None => ingestion.write_tombstone(key),
@@ -217,8 +229,10 @@ impl Tree {
         self.settle().map_err(|error| Error::of_io("write", &error))?;
         // At once, because a merge may be about to end. What fails there is tried again before the next change.
         ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.settle()))?;
-        // Merges only take tables away from there.
-        part.became(self.newest_tables().difference(&before).copied());
+        if hashes.len() < self.filtered_rows_max {
+            // Merges only take tables away from there.
+            self.filters.insert(self.newest_tables().difference(&before).copied(), &hashes);
+        }
         Ok(())
     }
 

@@ -1,0 +1,244 @@
+//! Applies the transaction protocol of [`txn`] to a partition's rows and the graph's blocks.
+//!
+//! A transaction's writes are the new blocks of its entities. They are stored as intents until the primary has decided,
+//! and become versions then, at the commit timestamp.
+//!
+//! | table | key behind it | value |
+//! |---|---|---|
+//! | `32` clock | log index | the clock from that entry on. From feature level 9 the last row is overwritten |
+//! | `33` intent | the entity's row | the holder, the log index of the lock, and the new blocks |
+//! | `34` held | attempt, the entity's row | from feature level 9, the clock when it was locked |
+//! | `35` record | attempt | the transaction's status |
+
+mod apply;
+mod codec;
+mod locks;
+
+use kotoba_base::limits::{LABEL_BYTES_MAX, TRANSACTION_CHUNK_BYTES};
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_txn::{self as txn, Attempt, Holder, Outcome, Staging, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::{
+    apply::HELD_AT_ONCE,
+    codec::{decode, encode_outcome, exactly, fingerprint, parse_outcome},
+    locks::{
+        FirstLocks, all_holders, count_locked, first_intents, first_locks, holders_of, left_from, record_of,
+    },
+};
+pub use self::{
+    codec::{advance_bytes, answer_bytes, entry_bytes, parse_answer, with_advance, without_advance},
+    locks::{Left, ReadScope, left_of},
+};
+use crate::{
+    Block, Cid, Generation,
+    commit::Stamp,
+    outcome::GraphError,
+    rows::{self, CLOCK, INTENT, KEY_PREFIX, NODE, OUT},
+};
+
+/// The key of an entity's row within its partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RowKey(#[serde(with = "serde_bytes")] Vec<u8>);
+
+impl RowKey {
+    /// The key of a node.
+    #[must_use]
+    pub fn node(node: Cid) -> Self {
+        Self::of_row(&rows::cid_key(GroupId::META, NODE, node))
+    }
+
+    /// The key of an edge.
+    #[must_use]
+    pub fn edge(source: Cid, label: &str, edge: Cid) -> Self {
+        Self::of_row(&rows::out_key(GroupId::META, source, label, edge))
+    }
+
+    /// Whether this is the key of an edge.
+    #[must_use]
+    pub fn is_of_edge(&self) -> bool {
+        self.0.first() == Some(&OUT)
+    }
+
+    fn of_row(key: &[u8]) -> Self {
+        Self(key[KEY_PREFIX - 1..].to_vec())
+    }
+
+    pub(super) fn row(&self, group: GroupId) -> Vec<u8> {
+        [&rows::group_prefix(group)[..], &self.0].concat()
+    }
+
+    /// The identity at the end of the key. Only for keys that were checked.
+    fn identity(&self) -> Option<Cid> {
+        self.0.last_chunk().map(|digest| Cid::from_digest(*digest))
+    }
+
+    pub(super) fn is_sound(&self, group: GroupId) -> bool {
+        match &self.0[..] {
+            [NODE, identity @ ..] => identity.len() == 32,
+            [OUT, ..] => rows::parse_edge_key(&self.row(group))
+                .is_ok_and(|(_, label, _)| label.len() <= LABEL_BYTES_MAX),
+            _ => false,
+        }
+    }
+}
+
+/// The next version of an entity, or its first.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Write {
+    /// The entity's row.
+    pub place: RowKey,
+    /// The block.
+    #[serde(with = "serde_bytes")]
+    pub block: Vec<u8>,
+    /// After a first block: the version that the same transaction has made of it. The first block's CID names the entity from its
+    /// creation on, whatever else happens to it until the commit.
+    #[serde(with = "serde_bytes")]
+    pub then: Option<Vec<u8>>,
+}
+
+/// Bytes of a staged commit that may be in flight. Other requests wait behind them in the applier.
+const WINDOW_BYTES: usize = 2 << 20;
+
+/// How coordinators split a write set, from feature level 8.
+#[must_use]
+pub fn staging() -> Staging<Write> {
+    Staging {
+        chunk_bytes: bound!(TRANSACTION_CHUNK_BYTES, 250),
+        window_bytes: bound!(WINDOW_BYTES, 300),
+        size: Write::size,
+    }
+}
+
+impl Write {
+    /// What [`Write::size`] counts beside the blocks.
+    pub const OVERHEAD_BYTES: usize = 128;
+
+    /// The approximate size in a log entry. Pages of intents are measured by it, so it is part of the log format.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.block.len() + self.then.as_ref().map_or(0, Vec::len) + Self::OVERHEAD_BYTES
+    }
+
+    /// Whether the write deletes a node.
+    #[must_use]
+    pub fn deletes_node(&self) -> bool {
+        !self.place.is_of_edge() && super::mvcc::ends_life(self.then.as_ref().unwrap_or(&self.block))
+    }
+}
+
+/// A row of [`INTENT`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Intent {
+    pub(super) holder: Holder,
+    /// The log index of the entry that wrote the intent.
+    pub(super) since: u64,
+    #[serde(with = "serde_bytes")]
+    pub(super) block: Vec<u8>,
+    #[serde(with = "serde_bytes")]
+    pub(super) then: Option<Vec<u8>>,
+    /// From feature level 10 it follows the other fields.
+    #[serde(skip)]
+    stamp: Option<Stamp>,
+}
+
+impl Intent {
+    pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
+        let (intent, rest) = postcard::take_from_bytes(row).map_err(|_| StoreError::Damaged("an intent"))?;
+        Ok(Self { stamp: Stamp::split(rest).map(|(stamp, _)| stamp), ..intent })
+    }
+
+    fn may_change_life(&self) -> bool {
+        !matches!(Block::outline(&self.block), Ok(Block::Version(next)) if !next.deleted && next.generation == Generation::FIRST)
+    }
+}
+
+/// The version of an entity that a transaction has read. `None`: there was none.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Seen {
+    /// The entity's row.
+    pub place: RowKey,
+    /// The version's digest.
+    pub version: Option<[u8; 32]>,
+}
+
+/// An entry of a partition's log that belongs to transactions.
+pub type Entry = txn::Entry<Write, Seen>;
+
+/// The outcome of an entry, or why it was rejected without being applied.
+pub type Answer = Result<Outcome, GraphError>;
+
+/// The clock of a partition.
+///
+/// # Errors
+/// If the store fails or the row is damaged.
+pub fn clock_of(view: &dyn ReadView, group: GroupId) -> Result<Timestamp, StoreError> {
+    let mut clock = Ok(Timestamp::ZERO);
+    view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |_, row| {
+        clock = parse_clock(row);
+        std::ops::ControlFlow::Break(())
+    })?;
+    clock
+}
+
+pub(super) fn parse_clock(row: &[u8]) -> Result<Timestamp, StoreError> {
+    let number = row.try_into().map(u64::from_le_bytes);
+    number.map(Timestamp).map_err(|_| StoreError::Damaged("a partition's clock"))
+}
+
+/// The part of a [`HELD`](rows::HELD) key up to the entity's row, the attempt in it, and the key of the intent.
+pub(super) fn split_held_key(group: GroupId, key: &[u8]) -> Option<(&[u8], Attempt, Vec<u8>)> {
+    let (prefix, place) = key.split_at_checked(KEY_PREFIX + 24)?;
+    Some((prefix, parse_attempt(prefix)?, rows::key(group, INTENT, &[place])))
+}
+
+fn parse_attempt(key: &[u8]) -> Option<Attempt> {
+    let part = key.last_chunk::<24>()?;
+    let number = |at: usize| Some(u64::from_be_bytes(part[at..][..8].try_into().ok()?));
+    Some(Attempt { age: Timestamp(number(0)?), coordinator: number(8)?, number: number(16)? })
+}
+
+/// The first log index whose versions are invisible at this timestamp, unless they have a timestamp of their own.
+pub(super) fn first_unseen(
+    view: &dyn ReadView,
+    group: GroupId,
+    number: Timestamp,
+) -> Result<Index, StoreError> {
+    if number == Timestamp::ZERO {
+        return Ok(Index::ZERO);
+    }
+    let (mut first, mut failure) = (Index(u64::MAX), None);
+    view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |key, row| {
+        let index = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
+        match (parse_clock(row), index) {
+            (Ok(clock), _) if clock < number || mutant!(M260) && clock == number => {
+                return std::ops::ControlFlow::Break(());
+            }
+            (Ok(_), Some(index)) => first = index,
+            (Err(error), _) => failure = Some(error),
+            (Ok(_), None) => failure = Some(StoreError::Damaged("a partition's clock")),
+        }
+        std::ops::ControlFlow::Continue(())
+    })?;
+    failure.map_or(Ok(first), Err)
+}
+
+/// Encodes an attempt so that keys sort like attempts.
+pub(super) fn attempt_part(attempt: Attempt) -> [u8; 24] {
+    let mut part = [0; 24];
+    for (at, number) in [attempt.age.0, attempt.coordinator, attempt.number].into_iter().enumerate() {
+        part[at * 8..][..8].copy_from_slice(&number.to_be_bytes());
+    }
+    part
+}
+
+fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
+    parsed.ok_or(StoreError::Damaged("a row of a transaction"))
+}
+
+/// The name in release 4e3137c6.
+pub use self::RowKey as Place;
+
+/// The name in release 4e3137c6.
+pub use self::ReadScope as Concern;
