@@ -17,6 +17,9 @@ use crate::raft::PeerId;
 
 /// Fewer partitions stay where the ring puts them: each is too large a share to balance with.
 const BALANCED_PARTITIONS_MIN: u32 = 32;
+/// Willing nodes from which on the oracle's node leads no partition. The others then lead at most a seventh more.
+#[cfg(any(feature = "node", test))]
+const DEDICATED_ORACLE_NODES: usize = 8;
 
 /// The partitions of each node, by their numbers.
 struct Shares(BTreeMap<PeerId, BTreeSet<usize>>);
@@ -88,6 +91,7 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
 /// The node that should lead each group: its first willing voter, or another one where that evens out the shares.
 ///
 /// A lone partition and the timestamp oracle share a node, so that a transaction there sends no request to another.
+/// In a large cluster the oracle serves so many nodes that its own leaves the partitions to them.
 #[cfg(any(feature = "node", test))]
 pub fn preferred_leaders(
     map: &PartitionMap,
@@ -109,8 +113,17 @@ pub fn preferred_leaders(
     if !is_balanced(map, level) {
         return leaders;
     }
-    let (groups, candidates): (Vec<_>, Vec<_>) =
+    let (groups, mut candidates): (Vec<_>, Vec<_>) =
         map.partitions().map(|group| (group.group, candidates_of(group))).unzip();
+    let willing: BTreeSet<_> =
+        candidates.iter().flatten().copied().filter(|peer| is_willing(*peer)).insert_all();
+    if level >= FeatureLevel::COMMIT_IDS && willing.len() >= DEDICATED_ORACLE_NODES {
+        let oracle = leaders.get(&crate::raft::GroupId::META).copied();
+        for (group, peers) in groups.iter().zip(&mut candidates).filter(|(_, peers)| peers.len() > 1) {
+            peers.retain(|peer| Some(*peer) != oracle);
+            leaders.insert(*group, peers[0]);
+        }
+    }
     let mut shares = Shares::empty(candidates.iter().flatten().copied());
     for (partition, peers) in candidates.iter().enumerate() {
         peers.first().inspect(|peer| _ = shares.of(**peer).insert(partition));

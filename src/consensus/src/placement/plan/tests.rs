@@ -241,6 +241,25 @@ fn a_lone_partition_and_the_meta_group_prefer_one_willing_leader() {
 }
 
 #[test]
+fn the_oracle_leads_no_partition_among_eight_willing_nodes() {
+    let (old, new) = (FeatureLevel::CHANGE_ROWS, FeatureLevel::COMMIT_IDS);
+    for (nodes, willing, level, leading) in
+        [(7, 7, new, 7), (8, 8, new, 7), (8, 7, new, 7), (9, 9, old, 9), (9, 9, new, 8)]
+    {
+        let mut cluster = Cluster::balanced(nodes);
+        cluster.run_to_rest();
+        cluster.level = level;
+        let is_willing = |peer: PeerId| peer.0 <= willing;
+        let mut shares = leaderships(&cluster, is_willing);
+        let oracle = balance::preferred_leaders(&cluster.state.map, is_willing, level)[&GroupId::META];
+        assert_eq!(shares[oracle.0 as usize - 1] == 0, leading < willing, "{shares:?}");
+        shares.retain(|share| *share > 0);
+        assert_eq!(shares.len(), leading as usize);
+        assert_even(&shares);
+    }
+}
+
+#[test]
 fn a_growing_cluster_keeps_even_shares_and_moves_little_else() {
     let (mut cluster, mut needed, mut moved) = (Cluster::balanced(3), 0, 0);
     for node in 4..=25 {
@@ -249,7 +268,10 @@ fn a_growing_cluster_keeps_even_shares_and_moves_little_else() {
         cluster.run_to_rest();
         cluster.check_rest();
         assert_even(&cluster.loads());
-        assert_even(&leaderships(&cluster, |_| true));
+        let mut led = leaderships(&cluster, |_| true);
+        led.sort_unstable();
+        // From eight nodes on, one leads only the meta group.
+        assert_even(&led[usize::from(node >= 8)..]);
         needed += cluster.loads()[usize::from(node) - 1];
         for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
             moved += is.replicas.iter().filter(|place| was.replica_at(place.peer).is_none()).count();
