@@ -205,7 +205,7 @@ mod tests {
             let [before, after] = [old, new].map(|block| keys(group, node, block));
             let mut changed = [BTreeSet::new(), BTreeSet::new()];
             for_each_change(group, node, [old, new], &mut |change, key| {
-                assert!(changed[change as usize].insert(key.to_vec()))
+                assert!(changed[change as usize].insert(key.to_vec()));
             });
             assert_eq!(changed, [&before - &after, &after - &before]);
         }

@@ -207,6 +207,8 @@ pub(crate) struct Sessions {
     last: (String, ClientKey),
     /// No session with outcomes was last used before this entry.
     oldest_use: Index,
+    /// The buffer in which outcomes are encoded.
+    outcome: Vec<u8>,
 }
 
 impl Sessions {
@@ -221,6 +223,7 @@ impl Sessions {
             changed: Vec::new(),
             last: (String::new(), client_key("")),
             oldest_use: Index::ZERO,
+            outcome: Vec::new(),
         })
     }
 
@@ -295,15 +298,19 @@ impl Sessions {
     ) {
         let (group, client) = (self.group, request.client);
         self.cached += 1;
+        let mut outcome = std::mem::take(&mut self.outcome);
+        outcome.clear();
+        encode(&mut outcome);
         let session = self.session(client);
         session.row.last_used = index;
         if !mutant!(M53) {
-            session.insert(group, overlay, request, encode);
+            session.insert(group, overlay, request, &outcome);
         }
         let kept = if mutant!(M56) { 2 } else { SESSION_OUTCOMES_MAX };
         while session.window.len() > kept {
             session.forget_smallest(group, overlay);
         }
+        self.outcome = outcome;
         self.note_change(client);
     }
 
@@ -484,19 +491,11 @@ impl Session {
         }
     }
 
-    fn insert(
-        &mut self,
-        group: GroupId,
-        overlay: &mut Overlay<'_>,
-        request: &Request<'_>,
-        encode: impl FnOnce(&mut Vec<u8>),
-    ) {
+    fn insert(&mut self, group: GroupId, overlay: &mut Overlay<'_>, request: &Request<'_>, outcome: &[u8]) {
         let id = request.request_id.0;
         let at = self.position(id).expect_err("a request is executed only while it is not remembered");
         let key = outcome_key(group, self.client, id);
-        let mut outcome = Vec::with_capacity(13 + 73);
-        encode(&mut outcome);
-        let sum = overlay.put(&key, &[&request.print, &outcome], Before::Absent);
+        let sum = overlay.put(&key, &[&request.print, outcome], Before::Absent);
         self.window.insert(at, Remembered { id, sum });
     }
 

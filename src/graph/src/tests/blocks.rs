@@ -179,3 +179,21 @@ fn blocks_survive_their_bytes() {
     assert_eq!(entries.get("type"), Some(&Ipld::String("version".to_string())));
     assert!(matches!(entries.get("identity"), Some(Ipld::Link(link)) if link.to_string() == cid.to_string()));
 }
+
+/// Whether a log entry is applied must not depend on how much of its blocks is decoded.
+#[test]
+fn checking_a_block_accepts_exactly_what_decoding_it_does() {
+    let marks = crate::Marks { labels: ["A", "B"].map(str::to_owned).into(), ..crate::Marks::default() };
+    let block =
+        NodeBlock { key: None, properties: [("x".to_owned(), 1.into())].into() }.encode_with(&marks).unwrap();
+    for (place, byte) in (0..block.len()).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+        for end in place..=block.len().min(place + 5) {
+            let changed = [&block[..place], &[byte], &block[end..]].concat();
+            assert_eq!(
+                crate::stored::decode_storable(&changed).is_ok(),
+                crate::Block::decode(&changed).is_ok(),
+                "{changed:x?}"
+            );
+        }
+    }
+}

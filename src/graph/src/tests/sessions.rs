@@ -136,6 +136,20 @@ fn idle_sessions_end_and_their_ids_stay_refused() {
 }
 
 #[test]
+fn each_session_ends_at_its_own_time_although_sweeps_skip_their_scans() {
+    let mut bench = Bench::new();
+    let mut outcomes_after = |index, client: &str| {
+        assert!(bench.command_at(Index(index), &request(client, 1, create_node(client))).is_ok());
+        rows_of(&bench.store).into_keys().filter(|key| key[4] == rows::OUTCOME).count()
+    };
+    assert_eq!([outcomes_after(100, "a"), outcomes_after(300, "b")], [1, 2]);
+    assert_eq!(
+        [50, 100, 200, 250, 300].map(|late| outcomes_after(IDLE_ENTRIES + late, "c")),
+        [3, 2, 2, 2, 1]
+    );
+}
+
+#[test]
 fn clients_that_never_came_back_make_room_for_new_ones() {
     let mut bench = Bench::new();
     let cid = bench.ok(create_node("a")).cid;

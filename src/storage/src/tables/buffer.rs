@@ -21,8 +21,8 @@ use super::{
     tree::Version,
 };
 
-/// Rows of a batch that go to the memtables together, while they are in the CPU cache.
-const ROWS_AT_ONCE: usize = 512;
+/// Rows of a batch that go to the memtables together. Sorting so few allocates nothing.
+const ROWS_AT_ONCE: usize = 64;
 
 /// A group's rows in memory, and where those on disk are.
 #[derive(Clone, Debug)]
@@ -136,18 +136,22 @@ impl Buffer {
 
     pub(super) fn commit<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) {
         let mut changes = changes.peekable();
-        let mut rows = Vec::with_capacity(changes.size_hint().0.min(ROWS_AT_ONCE));
+        let mut rows = [Row { key: &[], value: None, fresh: false }; ROWS_AT_ONCE];
         while let Some(key) = changes.peek().map(|change| GroupKey::of(change.key)) {
-            let own = std::iter::from_fn(|| changes.next_if(|change| GroupKey::of(change.key) == key));
-            rows.clear();
-            rows.extend(own.take(ROWS_AT_ONCE).map(|change| Row { key: key.strip(change.key), ..change }));
+            let mut count = 0;
+            while count < ROWS_AT_ONCE
+                && let Some(change) = changes.next_if(|change| GroupKey::of(change.key) == key)
+            {
+                rows[count] = Row { key: key.strip(change.key), ..change };
+                count += 1;
+            }
             let group = self.groups.entry(key).or_insert_with(|| {
                 let space = self.next_space;
                 self.next_space = space.next();
                 Group::new(space)
             });
             let before = group.changed.bytes();
-            group.changed.apply(&rows);
+            group.changed.apply(&mut rows[..count]);
             self.changed_bytes = self.changed_bytes + group.changed.bytes() - before;
         }
         self.committed += 1;

@@ -57,17 +57,15 @@ impl Rows {
     }
 
     /// Applies changes memtable by memtable. [`Arc::get_mut`] for each row would wait for the cache misses of the one before.
-    pub(super) fn apply(&mut self, changes: &[Row<'_>]) {
+    pub(super) fn apply(&mut self, changes: &mut [Row<'_>]) {
         let memtables = Arc::make_mut(&mut self.memtables);
-        let mut order = Vec::from_iter(changes.iter().map(|row| (row.key.first().copied(), row)));
-        order.sort_by_key(|(prefix, _)| *prefix);
-        for run in order.chunk_by(|one, next| one.0 == next.0) {
-            let (prefix, first) = run[0];
-            let place = find(memtables, first.key).unwrap_or_else(|place| {
-                memtables.insert(place, (prefix, Memtable::Hashed(Arc::default())));
+        changes.sort_by_key(|row| row.key.first());
+        for run in changes.chunk_by(|one, next| one.key.first() == next.key.first()) {
+            let place = find(memtables, run[0].key).unwrap_or_else(|place| {
+                memtables.insert(place, (run[0].key.first().copied(), Memtable::Hashed(Arc::default())));
                 place
             });
-            let more = memtables[place].1.apply(run.iter().map(|(_, row)| **row));
+            let more = memtables[place].1.apply(run.iter().copied());
             self.bytes = self.bytes.checked_add_signed(more).expect("a row costs what it did when it came");
         }
     }
@@ -138,7 +136,7 @@ mod tests {
     }
 
     fn put(rows: &mut Rows, key: &[u8], value: Option<&Bytes>) {
-        rows.apply(&[Row { key, value: value.map(Value::of), fresh: true }]);
+        rows.apply(&mut [Row { key, value: value.map(Value::of), fresh: true }]);
     }
 
     fn is_hashed(rows: &Rows) -> bool {
@@ -165,7 +163,7 @@ mod tests {
                 let times = [0, 1, 1, 1, 40, 257].get(usize::from(number % 7));
                 let value = times.map(|&times| Bytes::from(number.to_le_bytes().repeat(times)));
                 let fresh = number % 5 < 3;
-                rows.apply(&[row_of((&key, &(value.clone(), fresh)))]);
+                rows.apply(&mut [row_of((&key, &(value.clone(), fresh)))]);
                 let fresh = twin.remove(&key).map_or(fresh, |(_, fresh)| fresh);
                 if value.is_some() || !fresh {
                     twin.insert(key, (value, fresh));
@@ -194,7 +192,7 @@ mod tests {
             [b"c1", b"b1", b"a1"].map(|key| Row { key, value: Some(Value::of(value)), fresh: true })
         });
         for _ in 0..2 {
-            rows.apply(batch.as_flattened());
+            rows.apply(&mut batch.concat());
             assert!(rows.range(b"b", Some(b"c")).eq([batch[1][1]]));
         }
         assert!(
