@@ -109,6 +109,7 @@ fn run_features(size: usize, files_per_cluster: usize) {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn features_on_one_node() {
     run_features(1, 1);
 }
