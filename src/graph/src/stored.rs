@@ -611,6 +611,7 @@ pub(super) fn decode_storable(block: &[u8]) -> Result<Block, StoreError> {
     match Block::decode_to(block, Depth::Checked) {
         Ok((Block::Edge(edge), _)) if edge.label.len() > LABEL_BYTES_MAX => {}
         Ok((block, _)) => return Ok(block),
+        // A full decode accepts long labels, so it tells the two errors apart.
         Err(_) => drop(Block::decode(block).map_err(|_| StoreError::Damaged("a block"))?),
     }
     Err(StoreError::Damaged("a label that is too long"))

@@ -91,7 +91,7 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
 /// The node that should lead each group: its first willing voter, or another one where that evens out the shares.
 ///
 /// A lone partition and the timestamp oracle share a node, so that a transaction there sends no request to another.
-/// In a large cluster the oracle serves so many nodes that its own leaves the partitions to them.
+/// In a large cluster the oracle's node leads no partition, because it serves the timestamp requests of all others.
 #[cfg(any(feature = "node", test))]
 pub fn preferred_leaders(
     map: &PartitionMap,

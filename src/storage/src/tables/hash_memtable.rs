@@ -10,7 +10,7 @@ use kotoba_base::hashed::HashMap;
 
 use super::row::{Row, head, more_cost};
 
-/// Whoever sorts a memtable keeps others waiting, about as long as a large log entry does.
+/// These two bound the conversion to a sorted memtable, which holds the store's write lock.
 const BYTES_MAX: usize = 8 << 20;
 const ROWS_MAX: usize = 48 << 10;
 const CHUNK_BYTES_MIN: usize = 256;

@@ -56,7 +56,7 @@ impl Rows {
         })
     }
 
-    /// Applies changes memtable by memtable. [`Arc::get_mut`] for each row would wait for the cache misses of the one before.
+    /// Groups changes by memtable, to share the atomic [`Arc::get_mut`]. The sort must be stable: the last change of a key wins.
     pub(super) fn apply(&mut self, changes: &mut [Row<'_>]) {
         let memtables = Arc::make_mut(&mut self.memtables);
         changes.sort_by_key(|row| row.key.first());

@@ -10,7 +10,7 @@ use std::{
 
 use super::lock;
 
-/// About one lookup in a hundred passes a filter in vain.
+/// Gives a false positive rate of about 1%.
 const BITS_PER_ROW: usize = 10;
 
 /// A split block Bloom filter: a key has one bit in each word of one cache line.
