@@ -37,7 +37,7 @@ PAGE_TESTS = {"engine", "processes"}
 SUBJECTS = {
     "allocations": {"": f"{FACADE}-host"},
     "cypher": {"features::": f"{FACADE}-query", "random::": f"{FACADE}-query"},
-    "engine": {"": f"{FACADE}-host"},
+    "engine": {"": f"{FACADE}-service"},
     "kotoba_fuzz": {
         "mutation::cypher_run": f"{FACADE}-query",
         "mutation::graph_ops": f"{FACADE}-graph",

@@ -1,8 +1,9 @@
 //! KotobaDB Cluster: a content-addressed graph database made highly available.
 //!
-//! - [`host`]: replicate a state machine of your own, on any runtime. Start here to embed the engine.
+//! - [`service`]: replicate a state machine of your own. Start here; the feature `server` adds a ready runtime.
+//! - [`host`]: the same without forwarding and sessions.
 //! - [`raft`], [`multiraft`] and [`storage::wal`]: the consensus core and the log under it. Without default features the crate
-//!   is these and `host`, free of I/O and of the standard library; the feature `disk` adds real files.
+//!   is all these, free of I/O and of the standard library; the feature `disk` adds real files.
 //! - `KotobaCluster` and `client` (default features): a node of the database, and its clients.
 //!
 //! This crate only re-exports the internal crates under `src/`. Its paths are the stable ones: do not depend on those crates.
@@ -100,6 +101,8 @@ pub use kotoba_rpc::{
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use kotoba_server::api;
+#[doc(inline)]
+pub use kotoba_service as service;
 #[doc(inline)]
 pub use kotoba_storage as storage;
 // Public for the simulator. Its interface may still change.

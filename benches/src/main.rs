@@ -4,7 +4,7 @@
 //! within a run.
 
 mod allocations;
-#[cfg(feature = "full")]
+#[cfg(feature = "clusters")]
 mod cluster;
 mod core;
 mod embed;
@@ -32,17 +32,20 @@ enum Suite {
     #[cfg(feature = "full")]
     Log(log::Options),
     /// Three running processes, beside three of etcd where that is installed
-    #[cfg(feature = "full")]
+    #[cfg(feature = "clusters")]
     Cluster(cluster::Options),
     /// How long nobody acknowledges a write after a leader was killed, there as well
-    #[cfg(feature = "full")]
+    #[cfg(feature = "clusters")]
     Failover(cluster::failover::Options),
     /// A graph imported, searched and exported, beside an earlier version of the program
-    #[cfg(feature = "full")]
+    #[cfg(feature = "clusters")]
     Release(cluster::release::Options),
     #[command(hide = true)]
-    #[cfg(feature = "full")]
+    #[cfg(feature = "clusters")]
     FloorNode(cluster::FloorNode),
+    #[command(hide = true)]
+    #[cfg(feature = "clusters")]
+    ServiceNode(cluster::service::Node),
     /// How the cost of an entry grows with replicas, groups and state
     #[cfg(feature = "full")]
     Scale(scale::Options),
@@ -62,14 +65,16 @@ fn main() -> anyhow::Result<()> {
         Suite::Embed(options) => embed::run(&options),
         #[cfg(feature = "full")]
         Suite::Log(options) => log::run(&options),
-        #[cfg(feature = "full")]
+        #[cfg(feature = "clusters")]
         Suite::Cluster(options) => cluster::run(&options),
-        #[cfg(feature = "full")]
+        #[cfg(feature = "clusters")]
         Suite::Failover(options) => cluster::failover::run(&options),
-        #[cfg(feature = "full")]
+        #[cfg(feature = "clusters")]
         Suite::Release(options) => cluster::release::run(&options),
-        #[cfg(feature = "full")]
+        #[cfg(feature = "clusters")]
         Suite::FloorNode(node) => cluster::run_floor_node(&node),
+        #[cfg(feature = "clusters")]
+        Suite::ServiceNode(node) => cluster::service::run(node),
         #[cfg(feature = "full")]
         Suite::Scale(options) => scale::run(&options),
     }

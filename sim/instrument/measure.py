@@ -63,6 +63,7 @@ WORKLOADS = [
     (1000, "--machine embedded"),
     (1000, "--machine cypher"),
     (1000, "--machine hosts"),
+    (1000, "--machine services"),
     (5000, "--machine log"),
     (50, "--machine graph"),
     (2000, "--machine transactions"),

@@ -152,6 +152,15 @@ pub fn main() -> ExitCode {
 #[must_use]
 pub fn main_of<M: StateMachine + 'static>() -> ExitCode {
     program::be_about::<M>();
+    own_main()
+}
+
+pub(crate) fn service_main<W: crate::services::ServiceWorkload + 'static>() -> ExitCode {
+    program::be_about_service::<W>();
+    own_main()
+}
+
+fn own_main() -> ExitCode {
     let about =
         format!("Runs {} on simulated clusters in which everything breaks that can.", program::name());
     let command = OwnArguments::command().about(about).mut_subcommands(|mut command| {

@@ -29,6 +29,8 @@ pub mod report;
 pub mod runner;
 #[cfg(any(test, madsim))]
 mod serial;
+#[cfg(not(madsim))]
+mod services;
 pub mod shrink;
 mod sites;
 pub mod situations;
@@ -52,4 +54,13 @@ pub mod world;
 #[must_use]
 pub fn main<M: machine::Machine + 'static>() -> std::process::ExitCode {
     cli::main_of::<machine::ExactlyOnce<M>>()
+}
+
+/// The same program for a workload's state machine in a [`Service`](kotoba_db_cluster::service::Service), with the sessions,
+/// forwarding and background applying that `Server` runs.
+#[cfg(not(madsim))]
+#[must_use]
+pub fn service_main<W: machine::Workload<Machine: kotoba_db_cluster::service::ServiceMachine> + 'static>()
+-> std::process::ExitCode {
+    cli::service_main::<W>()
 }

@@ -10,6 +10,7 @@ pub(crate) mod failover;
 mod floor;
 pub(crate) mod release;
 mod servers;
+pub(crate) mod service;
 
 use std::{
     io::{IsTerminal as _, stderr},
@@ -23,7 +24,7 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use floor::{Node as FloorNode, run as run_floor_node};
-use servers::{Etcd, Floor, Kotoba, Servers};
+use servers::{Etcd, Kotoba, PutServers, Servers};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -71,6 +72,8 @@ enum Peer {
     Etcd,
     /// Copies and flushes over gRPC, and no database.
     Floor,
+    /// A key-value store in memory on `service::Server`.
+    Service,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -124,13 +127,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if etcd.is_none() {
         eprintln!("etcd is not installed, so only our side is measured; next: apt-get install etcd-server");
     }
-    let floor = Floor::start()?;
+    let (floor, service) = (PutServers::floor()?, PutServers::service()?);
     let ops = if options.op.is_empty() { Op::value_variants() } else { &options.op };
     for &op in ops {
         let mut contenders: Vec<Contender<'_>> =
             vec![(Peer::Kotoba, Mode::Unary, &ours), (Peer::Kotoba, Mode::Stream, &ours)];
         if op == Op::Put {
             contenders.push((Peer::Floor, Mode::Unary, &floor));
+            contenders.push((Peer::Service, Mode::Unary, &service));
         }
         if let Some(etcd) = &etcd {
             contenders.push((Peer::Etcd, Mode::Unary, etcd));

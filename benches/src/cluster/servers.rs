@@ -311,14 +311,35 @@ impl Servers for Etcd {
     }
 }
 
-/// Three processes that do nothing but copy and flush.
-pub(super) struct Floor {
+/// Three processes of this program, one of which takes etcd's `Put` call.
+pub(super) struct PutServers {
     processes: Processes,
     address: String,
 }
 
-impl Floor {
-    pub(super) fn start() -> anyhow::Result<Self> {
+impl PutServers {
+    pub(super) fn service() -> anyhow::Result<Self> {
+        let (mut processes, mut members) = (Processes::new()?, free_addresses(4)?);
+        let address = members.remove(0);
+        for id in ["0", "1", "2"] {
+            let mut command = Command::new(std::env::current_exe()?);
+            command.args([
+                "service-node",
+                "--id",
+                id,
+                "--address",
+                &address,
+                "--members",
+                &members.join(","),
+            ]);
+            processes.spawn(command.arg("--directory").arg(processes.dir.path().join(id)))?;
+        }
+        processes.await_that("the service", || TcpStream::connect(&address).is_ok())?;
+        Ok(Self { processes, address })
+    }
+
+    /// They do nothing but copy and flush.
+    pub(super) fn floor() -> anyhow::Result<Self> {
         let (mut processes, mut addresses) = (Processes::new()?, free_addresses(3)?);
         let address = addresses.remove(0);
         let mut start = |address: &str, followers: &[String]| {
@@ -337,7 +358,7 @@ impl Floor {
     }
 }
 
-impl Servers for Floor {
+impl Servers for PutServers {
     fn load(&self, load: Load, time: Duration) -> anyhow::Result<Figures> {
         etcd::load(&self.address, load, time)
     }

@@ -5,6 +5,7 @@ use crate::{
     hosts, log,
     madsim::outcome::{EXPECTED, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
     profile::{Scale, Setup},
+    services,
     situations::{Probe, Situation},
     transactions,
 };
@@ -69,6 +70,12 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
         }
         Engine::World if subject.machine == Some(MachineName::Hosts) => {
             hosts::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
+        }
+        Engine::World
+            if subject.machine == Some(MachineName::Services)
+                || super::program::own().is_some_and(|own| own.is_service) =>
+        {
+            services::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()
         }
         Engine::World if subject.machine == Some(MachineName::Log) => {
             log::EXPECTED.map(|situation| (situation.name(), 200)).to_vec()

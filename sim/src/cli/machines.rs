@@ -13,6 +13,7 @@ use crate::{
     profile::Setup,
     report::{self, Heading},
     runner::{self, Outcome, Small},
+    services::{self, ServiceWorkload},
     shrink::{Attempt, Effort, Waits, in_words},
     trace::{Line, Trace},
     transactions,
@@ -40,6 +41,8 @@ pub(super) enum MachineName {
     Cypher,
     /// `Member` and `Host` through their public API, with their own scheduler.
     Hosts,
+    /// `Service`: forwarding, sessions, background applying, groups that come and go, addresses, a lost majority.
+    Services,
     /// The write-ahead log alone, against a model.
     Log,
 }
@@ -55,6 +58,7 @@ impl MachineName {
             Self::Transactions => "transactions",
             Self::Cypher => "cypher",
             Self::Hosts => "hosts",
+            Self::Services => "services",
             Self::Log => "log",
         }
     }
@@ -69,6 +73,7 @@ impl MachineName {
             Self::Transactions => &Standalone(transactions::run),
             Self::Cypher => &Standalone(transactions::run_cypher),
             Self::Hosts => &Standalone(hosts::run),
+            Self::Services => service::<EmbeddedRegisters>(),
             Self::Log => &Standalone(log::run),
         }
     }
@@ -100,6 +105,11 @@ pub(super) struct Reading {
 /// The machine of this type.
 pub(super) fn machine<M: StateMachine + 'static>() -> &'static dyn Simulated {
     &const { Of::<M>(PhantomData) }
+}
+
+/// This workload's state machine as a service.
+pub(super) fn service<W: ServiceWorkload + 'static>() -> &'static dyn Simulated {
+    &const { Standalone(services::run::<W>) }
 }
 
 /// A simulation with an event loop of its own.

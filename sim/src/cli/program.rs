@@ -4,9 +4,9 @@ use std::{any::type_name, env, sync::OnceLock};
 
 use super::{
     CommandError,
-    machines::{Simulated, machine},
+    machines::{Simulated, machine, service},
 };
-use crate::machine::StateMachine;
+use crate::{machine::StateMachine, services::ServiceWorkload};
 
 static OWN: OnceLock<Own> = OnceLock::new();
 
@@ -15,12 +15,25 @@ static OWN: OnceLock<Own> = OnceLock::new();
 pub(super) struct Own {
     pub(super) machine: &'static dyn Simulated,
     pub(super) name: &'static str,
+    pub(super) is_service: bool,
 }
 
 /// From now on everything is about this machine.
 pub(super) fn be_about<M: StateMachine + 'static>() {
     // The first one stays: there is one `main`.
-    let _first = OWN.set(Own { machine: machine::<M>(), name: short_name(type_name::<M::Model>()) });
+    let _first = OWN.set(Own {
+        machine: machine::<M>(),
+        name: short_name(type_name::<M::Model>()),
+        is_service: false,
+    });
+}
+
+pub(super) fn be_about_service<W: ServiceWorkload + 'static>() {
+    let _first = OWN.set(Own {
+        machine: service::<W>(),
+        name: short_name(type_name::<W::Machine>()),
+        is_service: true,
+    });
 }
 
 /// The machine that the program is about, where it is somebody's own.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use kotoba_db_cluster::{
     host::{
         Disks, Storage,
-        engine::{self, Group, Origin},
+        engine::{self, Origin},
     },
     multiraft::Node,
     raft::{
@@ -222,7 +222,7 @@ impl<M: StateMachine> Host<M> {
 
     /// Whether its replica of a group runs with a log that is damaged.
     pub(crate) fn is_damaged(&self, group: GroupId) -> bool {
-        self.process.as_ref().and_then(|process| process.engine.group(group)).is_some_and(Group::is_damaged)
+        self.process.as_ref().is_some_and(|process| process.engine.replicas().is_damaged(group))
     }
 
     /// Whether its replica of a group holds a position durably, in its log or as part of its state.

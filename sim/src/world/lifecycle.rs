@@ -253,7 +253,7 @@ impl<M: StateMachine> World<M> {
         if !damaged && !spoilt && replica.lacking().next().is_some() {
             self.fail(Check::Recovery, format!("host {number} {group}: entries are spoilt, yet nothing was"));
         }
-        if running.is_damaged() {
+        if recovered.engine.replicas().is_damaged(group) {
             self.situations.count(Situation::BeganDamaged);
             self.judge(promise::begins_damaged(group, replica.clone(), now));
         }

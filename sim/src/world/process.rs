@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kotoba_db_cluster::{
-    host::engine::Group,
     multiraft::{GroupMessage, NodeInput, NodeOutput},
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Message, Output, PeerId, Replica, RoleKind,
@@ -293,7 +292,7 @@ impl<M: StateMachine> World<M> {
     }
 
     fn on_commit(&mut self, at: usize, group: GroupId, index: Index) {
-        if self.process(at).engine.group(group).is_some_and(Group::is_installing) {
+        if self.process(at).engine.replicas().is_installing(group) {
             let what = format!("{group}: {index} is to be applied before the snapshot below it is restored");
             return self.fail(Check::StateMachineSafety, what);
         }
@@ -305,12 +304,13 @@ impl<M: StateMachine> World<M> {
     /// Compares the committed entries that the layer has loaded with the ledger.
     pub(super) fn note_committed(&mut self, at: usize, group: GroupId) {
         let process = self.process(at);
-        let (Some(running), Some(hosted)) = (process.engine.group(group), process.groups.get_mut(&group))
+        let (Some(unapplied), Some(hosted)) =
+            (process.engine.replicas().unapplied(group), process.groups.get_mut(&group))
         else {
             return;
         };
-        let known = running.unapplied().partition_point(|entry| entry.index <= hosted.checked);
-        let entries: Vec<_> = running.unapplied().range(known..).cloned().collect();
+        let known = unapplied.partition_point(|entry| entry.index <= hosted.checked);
+        let entries: Vec<_> = unapplied.range(known..).cloned().collect();
         hosted.checked = entries.last().map_or(hosted.checked, |last| last.index);
         entries.iter().for_each(|entry| self.committed(at, group, entry));
     }

@@ -239,6 +239,7 @@ fn parts_of(step: &Step) -> (Option<GroupId>, Option<&Input>) {
         | Step::Apply(group)
         | Step::ChunksStored(group, ..)
         | Step::Expire(group)
+        | Step::Remove(group)
         | Step::Promote(group) => (Some(*group), None),
         Step::RetryWrite => (None, None),
     }

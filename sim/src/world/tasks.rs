@@ -6,6 +6,7 @@ use kotoba_db_cluster::{
     host::{
         Completion, LogTask, SnapshotTask, Task,
         engine::{LogJob, LogOutcome, Outcome, SnapshotFile, SnapshotJob, SnapshotOutcome},
+        replicas::ChunkBatch,
     },
     raft::{GroupId, Index, Position},
     storage::wal::{MemDisk, ReadDisk as _, WriteReceipt},
@@ -236,7 +237,7 @@ impl<M: StateMachine> World<M> {
                 process.cached_flips.push(flip);
                 "reads a flipped bit in a snapshot until it restarts"
             }
-            (1, SnapshotJob::StoreChunks(_, chunks, _)) => {
+            (1, SnapshotJob::StoreChunks(_, ChunkBatch { chunks, .. })) => {
                 let mut bytes = chunks[0].to_vec();
                 bytes[chunks[0].len() * usize::try_from(place).expect("small") / 8] ^= 1;
                 chunks[0] = bytes.into();

@@ -12,3 +12,4 @@ extern crate std;
 pub mod multiraft;
 pub mod placement;
 pub mod raft;
+pub mod session;

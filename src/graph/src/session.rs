@@ -2,9 +2,7 @@
 //!
 //! A client numbers its requests; ids may arrive out of order and with gaps, because one client spreads
 //! over many partitions. Per client the partition keeps the outcomes of the largest
-//! [`SESSION_OUTCOMES_MAX`] ids; `open_from` is the first id that may still be executed. So an id is
-//! either remembered (the first outcome is the answer), or not below `open_from` (it is new), or refused:
-//! never executed twice (Raft thesis, section 6.3).
+//! [`SESSION_OUTCOMES_MAX`] ids in a [`RequestWindow`].
 //!
 //! Sessions end by log position, never by a clock: after [`IDLE_ENTRIES`] entries without a request the
 //! outcomes go, and a stub stays that refuses every id up to the largest one seen. The work is done in
@@ -15,14 +13,14 @@
 //! The rows are the truth; recently used sessions are cached in memory. A session that changed is written
 //! once per batch, by [`Sessions::save`].
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Bound,
-};
+use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
 use kotoba_base::limits::SESSION_OUTCOMES_MAX;
-use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_consensus::{
+    raft::{GroupId, Index},
+    session::{Lookup, RequestWindow},
+};
 use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
 
 use crate::{
@@ -138,20 +136,13 @@ pub(super) fn row_without(row: &[u8], lost: u32) -> Result<Bytes, StoreError> {
         .encode(|parts| parts.concat().into()))
 }
 
-/// A remembered request: its id and what its outcome's row adds to the digest.
-#[derive(Clone, Copy, Debug)]
-struct Remembered {
-    id: u64,
-    sum: u128,
-}
-
 /// A session in memory.
 #[derive(Clone, Debug)]
 struct Session {
     client: ClientKey,
     row: SessionRow,
-    /// By id, ascending.
-    window: VecDeque<Remembered>,
+    /// What each outcome's row adds to the digest.
+    window: RequestWindow<u128>,
     /// What its row adds to the digest; `None` where there is no row yet.
     saved: Option<u128>,
     /// Whether the row is to be written.
@@ -247,7 +238,7 @@ impl Sessions {
         if self.cached <= CACHED_IDS_MAX {
             return;
         }
-        self.cached = self.cache.values().map(|session| 1 + session.window.len()).sum();
+        self.cached = self.cache.values().map(|session| 1 + session.window.outcomes().len()).sum();
         // Most of it, or it would soon be counted again.
         if self.cached > CACHED_IDS_MAX / 2 {
             self.cache.clear();
@@ -273,8 +264,8 @@ impl Sessions {
         let session = self.session(client);
         session.forget_below(group, overlay, request.acked_below);
         let id = request.request_id.0;
-        let remembered = session.position(id).is_ok();
-        let is_new = !remembered && id >= session.row.open_from;
+        let found = session.window.lookup(id);
+        let (is_new, remembered) = (found == Lookup::New, matches!(found, Lookup::Duplicate(_)));
         // Also where no outcome follows, as at a locked row: what was begun or forgotten here must reach the session's row.
         session.row.last_used = index;
         self.note_change(client);
@@ -307,7 +298,7 @@ impl Sessions {
             session.insert(group, overlay, request, &outcome);
         }
         let kept = if mutant!(M56) { 2 } else { SESSION_OUTCOMES_MAX };
-        while session.window.len() > kept {
+        while session.window.outcomes().len() > kept {
             session.forget_smallest(group, overlay);
         }
         self.outcome = outcome;
@@ -379,7 +370,7 @@ impl Sessions {
             let behind = self.cache.range((Bound::Excluded(cursor), Bound::Unbounded));
             let glance = |session: &Session| Glance {
                 last_used: session.row.last_used,
-                is_stub: session.window.is_empty(),
+                is_stub: session.window.outcomes().is_empty(),
             };
             let sessions = behind.map(|(&client, session)| (client, glance(session)));
             return Ok(sessions.take(SWEEP_SESSIONS as usize).collect());
@@ -408,7 +399,7 @@ impl Sessions {
             return Err(StoreError::Damaged("a session"));
         }
         let session = self.session(client);
-        while budget > 0 && !session.window.is_empty() {
+        while budget > 0 && !session.window.outcomes().is_empty() {
             session.forget_smallest(group, overlay);
             budget -= 1;
         }
@@ -446,12 +437,16 @@ impl Sessions {
         if outcomes.len() != row.outcomes as usize {
             return Err(StoreError::Damaged("a session's outcomes"));
         }
-        let mut window = VecDeque::with_capacity(outcomes.len());
+        let mut window = RequestWindow::new(row.open_from);
         for (key, value) in outcomes {
             let (_, id) = key.split_last_chunk().ok_or(StoreError::Damaged("an outcome's key"))?;
-            window.push_back(Remembered { id: u64::from_be_bytes(*id), sum: row_sum(&key, &value) });
+            let id = u64::from_be_bytes(*id);
+            if matches!(window.lookup(id), Lookup::Duplicate(_)) {
+                return Err(StoreError::Damaged("an outcome's key"));
+            }
+            window.insert(id, row_sum(&key, &value));
         }
-        self.cached += 1 + window.len();
+        self.cached += 1 + window.outcomes().len();
         self.cache.insert(client, Session { client, row, window, saved, changed: false });
         Ok(true)
     }
@@ -466,7 +461,7 @@ impl Sessions {
         self.store_counters(overlay)?;
         let row =
             SessionRow { open_from: 0, last_used: Index::ZERO, outcomes: 0, client_id: client_id.to_owned() };
-        let session = Session { client, row, window: VecDeque::new(), saved: None, changed: false };
+        let session = Session { client, row, window: RequestWindow::new(0), saved: None, changed: false };
         self.cached += 1;
         self.cache.insert(client, session);
         Ok(())
@@ -482,46 +477,28 @@ impl Sessions {
 }
 
 impl Session {
-    fn position(&self, id: u64) -> Result<usize, usize> {
-        // Ids mostly come in order: look at the end first.
-        match self.window.back() {
-            None => Err(0),
-            Some(last) if last.id < id => Err(self.window.len()),
-            Some(_) => self.window.binary_search_by_key(&id, |remembered| remembered.id),
-        }
-    }
-
     fn insert(&mut self, group: GroupId, overlay: &mut Overlay<'_>, request: &Request<'_>, outcome: &[u8]) {
         let id = request.request_id.0;
-        let at = self.position(id).expect_err("a request is executed only while it is not remembered");
         let key = outcome_key(group, self.client, id);
         let sum = overlay.put(&key, &[&request.print, outcome], Before::Absent);
-        self.window.insert(at, Remembered { id, sum });
+        self.window.insert(id, sum);
     }
 
     fn forget_below(&mut self, group: GroupId, overlay: &mut Overlay<'_>, bound: RequestId) {
-        while self.window.front().is_some_and(|first| first.id < bound.0) {
-            self.forget_smallest(group, overlay);
-        }
-        self.close_below(bound.0);
-    }
-
-    /// Ids below `bound` are never executed from now on.
-    fn close_below(&mut self, bound: u64) {
-        if !mutant!(M57) {
-            self.row.open_from = self.row.open_from.max(bound);
-        }
+        self.window.close_below(bound.0, |(id, sum)| {
+            overlay.remove(&outcome_key(group, self.client, id), Before::Sum(sum));
+        });
     }
 
     fn forget_smallest(&mut self, group: GroupId, overlay: &mut Overlay<'_>) {
-        if let Some(Remembered { id, sum }) = self.window.pop_front() {
-            self.close_below(id.saturating_add(1));
+        if let Some((id, sum)) = self.window.pop_first() {
             overlay.remove(&outcome_key(group, self.client, id), Before::Sum(sum));
         }
     }
 
     fn save(&mut self, group: GroupId, overlay: &mut Overlay<'_>) {
-        self.row.outcomes = u32::try_from(self.window.len()).expect("a window is bounded");
+        self.row.open_from = self.window.watermark();
+        self.row.outcomes = u32::try_from(self.window.outcomes().len()).expect("a window is bounded");
         let before = self.saved.map_or(Before::Absent, Before::Sum);
         let sum = self.row.encode(|row| overlay.put(&session_key(group, self.client), row, before));
         (self.saved, self.changed) = (Some(sum), false);

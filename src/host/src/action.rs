@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
 
-use kotoba_consensus::raft::{Configuration, GroupId, Index, ReplicaId, RoleReport};
+use kotoba_consensus::raft::{Configuration, GroupId, Index, PeerId, ReplicaId, RoleReport};
 
 use super::{ReplicaError, RequestError, StateMachine, Task};
 
@@ -67,6 +67,14 @@ pub enum Event {
     DiskFull(bool),
     /// The replica serves no more requests. [`Member::poll`](super::Member::poll) returns this as an error.
     Failed(GroupId, ReplicaError),
+    /// The group of [`Host::add_group`](super::Host::add_group) is stored and runs.
+    GroupAdded(GroupId),
+    /// The group of [`Host::remove_group`](super::Host::remove_group) is deleted.
+    GroupRemoved(GroupId),
+    /// A peer's packets are overdue by [`Config::alarm_after`](super::Config::alarm_after) (`true`), or the alarm has ended.
+    Silent(PeerId, bool),
+    /// For that long, a follower has lacked a committed entry or this replica has not applied one (`true`); or the alarm has ended.
+    Lagging(GroupId, ReplicaId, bool),
 }
 
 impl fmt::Display for Event {
@@ -86,6 +94,14 @@ impl fmt::Display for Event {
             Self::DiskFull(true) => f.write_str("the disk is full"),
             Self::DiskFull(false) => f.write_str("the disk has space again"),
             Self::Failed(group, error) => write!(f, "{group}: {error}"),
+            Self::GroupAdded(group) => write!(f, "{group}: started"),
+            Self::GroupRemoved(group) => write!(f, "{group}: removed"),
+            Self::Silent(peer, true) => write!(f, "member {} is silent", peer.0),
+            Self::Silent(peer, false) => write!(f, "the silence alarm for member {} has ended", peer.0),
+            Self::Lagging(group, id, true) => write!(f, "{group}: member {} lags", id.0),
+            Self::Lagging(group, id, false) => {
+                write!(f, "{group}: the lag alarm for member {} has ended", id.0)
+            }
         }
     }
 }

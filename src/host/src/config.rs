@@ -50,6 +50,23 @@ pub struct Config {
     pub segment_bytes: u64,
     /// The most entries in one call of `apply_batch`. Default: 1,024.
     pub apply_batch: usize,
+    /// Where commands are applied. Default: inline.
+    pub apply_mode: ApplyMode,
+    /// Silence or lag of this length is reported as an [`Event`](super::Event). Default: none, and lag is not measured.
+    pub alarm_after: Option<Duration>,
+}
+
+/// Where committed commands are applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ApplyMode {
+    /// Inside `poll`, in time slices of half a heartbeat. One command must take much less than the election timeout.
+    Inline,
+    /// In the [`ApplyTask`](super::ApplyTask)s that `poll_apply` returns.
+    Background {
+        /// While more committed entries than this wait at the leader, proposals end with `Busy`.
+        backlog: u64,
+    },
 }
 
 impl Config {
@@ -68,7 +85,13 @@ impl Config {
             cache_bytes: 4 << 20,
             segment_bytes: 16 << 20,
             apply_batch: 1024,
+            apply_mode: ApplyMode::Inline,
+            alarm_after: None,
         }
+    }
+
+    pub(super) fn seed_of(&self, group: GroupId) -> u64 {
+        self.seed.wrapping_add(group.0.into())
     }
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
@@ -78,6 +101,10 @@ impl Config {
             (!timing.heartbeat.is_zero(), "timing.heartbeat must not be zero"),
             (timing.heartbeat < timing.election, "timing.election must be longer than timing.heartbeat"),
             (!self.request_timeout.is_zero(), "request_timeout must not be zero"),
+            (
+                self.alarm_after.is_none_or(|limit| limit > timing.heartbeat),
+                "alarm_after must be longer than timing.heartbeat",
+            ),
             (self.apply_batch > 0, "apply_batch must not be zero"),
             (
                 (1..=most.append_entries).contains(&limits.append_entries),

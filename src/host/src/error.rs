@@ -112,6 +112,8 @@ pub enum ReplicaError {
         /// The error of the disk or the state machine.
         reason: String,
     },
+    /// The replica was [removed](super::Host::remove_group) from this host, and has forgotten its votes.
+    Removed,
 }
 
 impl fmt::Display for ReplicaError {
@@ -122,6 +124,9 @@ impl fmt::Display for ReplicaError {
                     f,
                     "the replica's log is missing: check the path and the mount. If it is lost, {REPLACE}"
                 )
+            }
+            Self::Removed => {
+                f.write_str("the replica was removed from this host; next: use a new group id or replica id")
             }
             Self::LogDamaged(Some(damage)) => write!(f, "the log is damaged: {damage}; {REPLACE}"),
             Self::LogDamaged(None) => write!(f, "the log is damaged; {REPLACE}"),
@@ -157,7 +162,7 @@ impl fmt::Display for ReplicaError {
 
 impl core::error::Error for ReplicaError {}
 
-/// Why a host cannot be opened.
+/// Why a host cannot be opened, or a group added or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartError {
@@ -175,7 +180,7 @@ pub enum StartError {
     Log(OpenError),
     /// The first state of a group cannot be written.
     Write(WriteError),
-    /// The replica of a [`Member`](super::Member) cannot be recovered.
+    /// The replica cannot be recovered.
     Replica(ReplicaError),
 }
 

@@ -8,8 +8,8 @@ use kotoba_consensus::raft::{ConfigurationChange, GroupId, Now, PeerId, ReadMode
 use kotoba_storage::disk::AppendDisk;
 
 use super::{
-    Action, Completion, Config, Disks, Event, GroupConfig, Host, PacketError, ReplicaError, Start,
-    StartError, StateMachine, Storage,
+    Action, ApplyCompletion, ApplyTask, Completion, Config, Disks, Event, GroupConfig, GroupMetrics, Host,
+    PacketError, ReplicaError, Start, StartError, StateMachine, Storage,
 };
 
 const GROUP: GroupId = GroupId(1);
@@ -101,13 +101,29 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.complete(completion);
     }
 
+    /// Under [`ApplyMode::Background`](super::ApplyMode::Background): the batch that the last polls have made ready.
+    pub fn poll_apply(&mut self) -> Option<ApplyTask<M>> {
+        self.host.poll_apply()
+    }
+
+    /// Takes the result of an [`ApplyTask`].
+    pub fn complete_apply(&mut self, completion: ApplyCompletion<M>) {
+        self.host.complete_apply(completion);
+    }
+
+    /// Progress, lag and silence as of the last poll; `None` once the replica is stopped.
+    #[must_use]
+    pub fn metrics(&self) -> Option<GroupMetrics> {
+        self.host.metrics(GROUP)
+    }
+
     /// Stops the replica. The next polls end all pending requests.
     pub fn shut_down(&mut self) {
         self.host.shut_down();
     }
 
     /// Does the pending work up to the next action. Call it until it returns `None`, then wait for a packet, a request, a
-    /// completion or the [`timeout`](Self::timeout).
+    /// completion or the [`timeout`](Self::timeout). Read the clock anew for each call: that is how slow commands are noticed.
     ///
     /// # Errors
     /// If the replica has stopped because of its disk. All requests have ended by then; report the error and exit.
@@ -149,7 +165,7 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.replica(GROUP)
     }
 
-    /// The local state, which may be stale; `None` while a snapshot is being restored, and once the replica is stopped.
+    /// The local state, which may be stale; `None` while a task has it, and once the replica is stopped.
     #[must_use]
     pub fn machine(&self) -> Option<&M> {
         self.host.machine(GROUP)

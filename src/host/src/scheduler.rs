@@ -5,7 +5,7 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use core::{fmt, mem};
+use core::{fmt, mem, time::Duration};
 
 use bytes::Bytes;
 use kotoba_consensus::{
@@ -15,9 +15,11 @@ use kotoba_consensus::{
 use kotoba_storage::disk::AppendDisk;
 
 use super::{
-    Action, Completion, Config, Disks, Event, GroupConfig, PacketError, ReplicaError, Start, StartError,
-    StateMachine, Storage, Task,
+    Action, ApplyCompletion, ApplyTask, Completion, Config, Disks, Event, GroupConfig, GroupMetrics,
+    PacketError, ReplicaError, Start, StartError, StateMachine, Storage, Task,
     engine::{self, Effect, Engine, Envelope, Step},
+    monitor::Monitor,
+    pacing::Pacer,
 };
 
 /// Pieces of work in one round of polls, beyond a few for each that was queued when it began. Then the caller gets its turn, so
@@ -43,12 +45,15 @@ pub struct Host<M: StateMachine, T> {
     ticked: Option<Instant>,
     /// The work left in this round; `None` between rounds.
     budget: Option<usize>,
+    pacer: Pacer,
+    monitor: Monitor,
 }
 
 enum Work<M: StateMachine, T> {
     Step(Step),
     Packet(Envelope),
     Completion(Completion<M>),
+    Applied(Box<ApplyCompletion<M>>),
     Propose(GroupId, Batch<T>),
     Read(GroupId, M::Query, ReadMode, T),
     Reconfigure(GroupId, ConfigurationChange, T),
@@ -88,17 +93,21 @@ impl<M: StateMachine, T> Host<M, T> {
                 return Err(StartError::Config("a group must be listed only once"));
             }
         }
-        let (now, seed) = (now.into(), config.seed);
+        let now = now.into();
         let mut recovered =
             engine::open(config, peer, disks, &groups, |group| first_states[&group.group].clone())?;
         let start = |group: GroupConfig<M>| {
-            let id = group.group;
-            recovered.start(now, group, seed.wrapping_add(id.0.into())).err().map(|error| (id, error))
+            let (id, seed) = (group.group, recovered.engine.config().seed_of(group.group));
+            recovered.start(now, group, seed).err().map(|error| (id, error))
         };
+        let failures = groups.into_iter().filter_map(start).collect();
+        let (engine, storage) = recovered.finish();
         let host = Self {
             peer,
-            failures: groups.into_iter().filter_map(start).collect(),
-            engine: recovered.engine,
+            failures,
+            pacer: Pacer::default(),
+            monitor: Monitor::new(engine.config().alarm_after, now.monotonic),
+            engine,
             work: VecDeque::new(),
             batches: BTreeMap::new(),
             timers: BTreeMap::new(),
@@ -106,7 +115,33 @@ impl<M: StateMachine, T> Host<M, T> {
             ticked: None,
             budget: None,
         };
-        Ok((host, recovered.storage))
+        Ok((host, storage))
+    }
+
+    /// Starts a new group, or a stored one that was not listed in [`open`](Self::open). Ends with [`Event::GroupAdded`] or
+    /// [`Event::Failed`], unless the host is shut down first.
+    ///
+    /// # Errors
+    /// If a setting is invalid, the group is here already, or this replica was removed or lost. No event follows then.
+    pub fn add_group(&mut self, group: GroupConfig<M>) -> Result<(), StartError> {
+        let first = first_state(self.peer, &group)?;
+        self.engine.add_group(group, first)
+    }
+
+    /// Stops this host's replica of a group, and deletes its log and snapshots. That replica can never be started here again. If
+    /// the group lives on, remove it from the members first. Ends with [`Event::GroupRemoved`], also if it is repeated, or with
+    /// [`Event::Failed`].
+    ///
+    /// # Errors
+    /// If another replica of the group runs here, or the group is being added or removed. No event follows then.
+    pub fn remove_group(&mut self, group: GroupId, replica: ReplicaId) -> Result<(), StartError> {
+        self.engine.remove_group(Duration::from_nanos(self.clock.0).into(), group, replica)
+    }
+
+    /// The stored groups, started or not.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        self.engine.stored_groups()
     }
 
     /// Proposes a command.
@@ -176,6 +211,22 @@ impl<M: StateMachine, T> Host<M, T> {
         self.work.push_back(Work::Completion(completion));
     }
 
+    /// The next batch to apply in the background. Those of different groups may run concurrently.
+    pub fn poll_apply(&mut self) -> Option<ApplyTask<M>> {
+        self.engine.next_apply_task()
+    }
+
+    /// Takes the result of an [`ApplyTask`].
+    pub fn complete_apply(&mut self, completion: ApplyCompletion<M>) {
+        self.work.push_back(Work::Applied(Box::new(completion)));
+    }
+
+    /// A running group's progress, lag and silence.
+    #[must_use]
+    pub fn metrics(&self, group: GroupId) -> Option<GroupMetrics> {
+        self.monitor.metrics(self.engine.node(), group, self.clock)
+    }
+
     /// Stops all replicas.
     pub fn shut_down(&mut self) {
         self.after_proposals(Work::ShutDown);
@@ -184,8 +235,14 @@ impl<M: StateMachine, T> Host<M, T> {
     /// Does the pending work up to the next action.
     pub fn poll(&mut self, now: impl Into<Now>) -> Option<Action<M, T, PeerId>> {
         let mut now = now.into();
-        self.clock = self.clock.max(now.monotonic);
-        now.monotonic = self.clock;
+        now.monotonic = now.monotonic.max(self.clock);
+        self.pacer.observe(
+            mem::replace(&mut self.clock, now.monotonic)..now.monotonic,
+            &self.engine.config().timing,
+        );
+        if self.budget.is_none() {
+            self.pacer.begin_round();
+        }
         loop {
             match self.engine.next_effect() {
                 Some(Effect::Action(action)) => return Some(action),
@@ -202,9 +259,18 @@ impl<M: StateMachine, T> Host<M, T> {
         if let Some((group, error)) = self.failures.pop_front() {
             return Some(Action::Event(Box::new(Event::Failed(group, error))));
         }
+        if self.monitor.due.is_some_and(|due| due <= now.monotonic) {
+            self.monitor.sample(self.engine.node(), now.monotonic);
+        }
+        if let Some(event) = self.monitor.events.pop_front() {
+            return Some(Action::Event(Box::new(event)));
+        }
         // The flush comes last, so that it covers all that was pending.
         let batch = self.engine.take_batch();
         self.budget = self.budget.filter(|_| batch.is_some());
+        if batch.is_none() && !self.has_work() {
+            self.pacer.idle(now.monotonic);
+        }
         batch.map(|task| Action::Task(Task::Log(task)))
     }
 
@@ -214,7 +280,10 @@ impl<M: StateMachine, T> Host<M, T> {
         if self.has_work() {
             return Some(self.clock);
         }
-        self.engine.node().deadline().into_iter().chain(self.timers.keys().next().copied()).min()
+        [self.engine.node().deadline(), self.timers.keys().next().copied(), self.monitor.due]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// A group's replica, unless it is stopped.
@@ -230,7 +299,7 @@ impl<M: StateMachine, T> Host<M, T> {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !self.work.is_empty() || !self.batches.is_empty()
+        !self.work.is_empty() || !self.batches.is_empty() || !self.pacer.postponed.is_empty()
     }
 
     fn close_batches(&mut self) {
@@ -262,12 +331,16 @@ impl<M: StateMachine, T> Host<M, T> {
             self.input(NodeInput::Tick);
         }
         let budget = self.budget.get_or_insert(ROUND_WORK + 4 * self.work.len());
-        let Some(work) = self.work.pop_front_if(|_| *budget > 0) else {
+        let input = if let Some(work) = self.work.pop_front_if(|_| *budget > 0) {
+            *budget -= 1;
+            self.prepare(now, work)
+        } else if let Some(input) = self.apply_postponed(now) {
+            input
+        } else {
             self.ticked = None;
             return false;
         };
-        *budget -= 1;
-        if let Some(input) = self.prepare(now, work) {
+        if let Some(input) = input {
             self.engine.handle(now, input);
             while let Some(output) = self.engine.next_output() {
                 self.engine.process(now, output);
@@ -276,10 +349,30 @@ impl<M: StateMachine, T> Host<M, T> {
         true
     }
 
+    /// Applies a batch of the group that has waited longest, and returns the core's input; `None` if there is no group or no time.
+    fn apply_postponed(&mut self, now: Now) -> Option<Option<NodeInput>> {
+        let group = *self.pacer.postponed.front()?;
+        let limit @ 1.. = self.pacer.allowance(now.monotonic, &self.engine.config().timing) else {
+            return None;
+        };
+        self.pacer.postponed.pop_front();
+        Some(self.engine.apply(now, group, limit).map(|(input, commands)| {
+            self.pacer.count(commands);
+            NodeInput::Group { group, input }
+        }))
+    }
+
     fn prepare(&mut self, now: Now, work: Work<M, T>) -> Option<NodeInput> {
         match work {
+            Work::Step(Step::Apply(group)) => {
+                self.pacer.postponed.push_back(group);
+                return self.apply_postponed(now)?;
+            }
             Work::Step(step) => return self.engine.step(now, step),
-            Work::Packet(envelope) => return self.engine.receive(envelope),
+            Work::Packet(envelope) => {
+                self.monitor.heard(envelope.from, now.monotonic);
+                return self.engine.receive(envelope);
+            }
             Work::Propose(group, Batch { commands, tags, .. }) => {
                 return self.engine.propose(group, commands, tags);
             }
@@ -289,6 +382,7 @@ impl<M: StateMachine, T> Host<M, T> {
             Work::ShutDown => self.engine.shut_down(),
             Work::AddVoter(group, replica, tag) => self.engine.add_voter(now, group, replica, tag),
             Work::Completion(completion) => self.engine.complete(now, completion),
+            Work::Applied(completion) => self.engine.complete_apply(now, *completion),
         }
         None
     }

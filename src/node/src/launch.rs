@@ -15,6 +15,7 @@ use kotoba_consensus::{
     raft::{GroupId, PeerId, Term},
 };
 use kotoba_graph::watch::CachingStore;
+use kotoba_host::replicas::ReplicaSet;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, credentials::Signature, secret::ClusterSecret, tls::Tls},
@@ -49,6 +50,9 @@ use crate::{
     },
     writes::ForwardedWrites,
 };
+
+/// Bytes of entries that a group loads ahead of the applier.
+const APPLY_WINDOW_BYTES: u64 = 1 << 20;
 
 /// Opens the graph store and recovers the log. It blocks.
 pub type Loader =
@@ -196,7 +200,16 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let clock = Clock::start();
         let replica = ReplicaSettings::new(&tuning.raft, peer, recovery.boot)?;
         let (commit_files, commit_points) = held.commit_points(writer.disk(), &recovery);
-        let (pure, groups) = held.recover(&store, &mut writer, &recovery, &commit_points, &replica, clock)?;
+        let log = LogIndex::of_recovery(&recovery, tuning.log.cache_bytes);
+        let mut replicas = ReplicaSet::new(log, bound!(APPLY_WINDOW_BYTES, 2048));
+        let groups = held.recover(
+            &store,
+            (&mut writer, &recovery),
+            &commit_points,
+            &replica,
+            clock.now(),
+            &mut replicas,
+        )?;
 
         let (meta, level) = (Arc::new(held.meta), held.level);
         if level > node.hello.offered() {
@@ -206,7 +219,6 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         }
         let (commands, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::unbounded_channel();
-        let log = LogIndex::of_recovery(&recovery, tuning.log.cache_bytes);
         let reader = LogReader::new(writer.disk().clone(), recovery.log_id);
         let commits =
             CommitRecorder::start(writer.disk().clone(), commit_files, commit_points, &event_sender)?;
@@ -257,15 +269,11 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
 
         let views = Arc::new(KeptViews::default());
         let living = graph_dir::living_nodes(&tuning.store);
-        let applier = start_applier(&store, living, reader.clone(), &views, &shared, &room, &event_sender)?;
+        let applier = start_applier(&store, living, &views, &shared, &room, &event_sender)?;
         let snapshots_dir = node.data_dir.join("snapshots");
-        let mut worker = SnapshotWorker::open(
-            snapshots_dir.clone(),
-            reader,
-            peers.clone(),
-            Box::new(snapshot_report(&event_sender)),
-        )
-        .map_err(|error| unwritable(&snapshots_dir, &error))?;
+        let mut worker =
+            SnapshotWorker::open(snapshots_dir.clone(), reader, Box::new(snapshot_report(&event_sender)))
+                .map_err(|error| unwritable(&snapshots_dir, &error))?;
         let snapshots = Worker::start(
             "snapshots",
             move |job| {
@@ -291,10 +299,9 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         .map_err(no_thread)?;
 
         let (driver, arriving, events) = Driver::new(Parts {
-            node: pure,
+            replicas,
             clock,
             shared: Arc::clone(&shared),
-            log,
             wal,
             commits,
             applier,
@@ -304,7 +311,6 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             room,
             commands: arriving,
             events,
-            event_sender,
             settings: DriverSettings {
                 persist_interval: tuning.store.persist_interval,
                 keep_bytes: tuning.raft.keep_bytes,

@@ -76,3 +76,46 @@ fn a_stored_replica_is_neither_discarded_under_its_id_nor_opened_as_a_witness() 
         assert!(matches!(opened, Err(StartError::Config(_))));
     }
 }
+
+fn routed(group: u32, replica: u64) -> GroupConfig<Journal> {
+    let replica = ReplicaId(replica);
+    let mut config =
+        GroupConfig::new(GroupId(group), replica, Start::Bootstrap(vec![replica]), Journal::default());
+    config.routes = Some([(replica, PeerId(1))].into_iter().collect());
+    config
+}
+
+#[test]
+fn a_removed_replica_never_returns_and_its_successor_is_not_mistaken_for_it() {
+    let (mut opened, group) = (open(Disks::in_memory()), GroupId(3));
+    opened.0.remove_group(group, ReplicaId(1)).unwrap();
+    assert!(opened.0.add_group(routed(3, 7)).is_err(), "the removal is under way");
+    run(&mut opened);
+    assert_eq!(opened.0.add_group(routed(3, 1)), Err(StartError::Replica(ReplicaError::Removed)));
+    opened.0.add_group(routed(3, 7)).unwrap();
+    run(&mut opened);
+
+    let mut opened = open(opened.1.close().unwrap());
+    assert!(opened.0.remove_group(group, ReplicaId(8)).is_err());
+    opened.0.remove_group(group, ReplicaId(1)).unwrap();
+    let mut successor = routed(3, 7);
+    successor.start = Start::Resume;
+    opened.0.add_group(successor).unwrap();
+    assert_eq!(run(&mut opened).1, ["g3 failed"], "the one that `open` lists");
+    opened.0.propose(group, "x", 1);
+    assert_eq!(run(&mut opened).1, ["1: Ok(1)"]);
+}
+
+#[test]
+fn a_damaged_command_of_one_group_does_not_keep_new_groups_out() {
+    let mut opened = open(Disks::in_memory());
+    run(&mut opened);
+    opened.0.propose(GroupId(2), vec![7; 64], 1);
+    run(&mut opened);
+    let mut disks = opened.1.close().unwrap();
+    damage(&mut disks.log, &[7; 64]);
+    let mut opened = open(disks);
+    opened.0.add_group(routed(4, 1)).unwrap();
+    assert_eq!(run(&mut opened).1, ["g2 failed"]);
+    assert!(opened.0.replica(GroupId(4)).is_some());
+}

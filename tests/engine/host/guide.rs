@@ -1,4 +1,4 @@
-//! The code of `docs/embedding.md`, on real files and threads.
+//! The code of `docs/embedding.md` and `docs/host.md`, on real files and threads.
 #![allow(clippy::disallowed_methods, clippy::print_stderr, reason = "an application has threads and a clock")]
 
 use std::{
@@ -9,7 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kotoba_db_cluster::host::*;
+use kotoba_db_cluster::{host::*, service::Settings};
+
+const PAGES: &str =
+    concat!(include_str!("../../../docs/embedding.md"), include_str!("../../../docs/host.md"));
 
 #[derive(Clone, Debug, Default)]
 struct Lines(Vec<Bytes>);
@@ -89,17 +92,59 @@ fn serve(
     }
 }
 
+fn recover(old: &Settings, new: &Settings, from: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
+    let mut survivor = Survivor::open(&old.host, PeerId(old.id.0), Disks::directory(from)?)?;
+    let replicas: Vec<_> = survivor.positions().iter().map(|(group, _)| (*group, old.id)).collect();
+    survivor.danger_recover(&new.host, &replicas, Disks::directory(to)?)?;
+    Ok(())
+}
+
 #[test]
-fn the_page_shows_this_code() {
+fn the_pages_show_this_code() {
     let bare = |text: &str| text.replace(|c: char| c.is_whitespace() || "{},;".contains(c), "");
-    let blocks: Vec<_> = include_str!("../../../docs/embedding.md").split("```rust").skip(1).collect();
-    assert_eq!(blocks.len(), 2);
+    let code = bare(concat!(include_str!("guide.rs"), include_str!("../../../examples/queue.rs")));
+    let blocks: Vec<_> = PAGES.split("```rust").skip(1).collect();
+    assert_eq!(blocks.len(), 4);
     for block in blocks {
-        assert!(
-            bare(include_str!("guide.rs")).contains(&bare(block.split("```").next().unwrap())),
-            "{block}"
-        );
+        assert!(code.contains(&bare(block.split("```").next().unwrap())), "{block}");
     }
+}
+
+#[test]
+fn the_pages_name_every_public_function() {
+    let is_embedded = |line: &&str| {
+        ["host", "service"].iter().any(|it| line.starts_with(&format!("kotoba_db_cluster::{it}::")))
+    };
+    let lines = include_str!("../../golden/public-api.txt").lines().filter(is_embedded);
+    // These types are the core's.
+    let lines = lines.filter(|line| !line.contains("::Index | fn") && !line.contains("::Position | fn"));
+    let names: Vec<_> =
+        lines.filter_map(|line| line.split_once(" fn ")?.1.split(['(', '<']).next()).collect();
+    let is_named = |name: &&str| ["(", "`"].iter().any(|end| PAGES.contains(&format!("{name}{end}")));
+    assert!(names.len() > 80, "{names:?}");
+    assert_eq!(Vec::from_iter(names.into_iter().filter(|name| !is_named(name))), [""; 0]);
+}
+
+#[test]
+fn a_recovery_belongs_to_the_new_cluster() {
+    let [old, new] = ["old", "new"].map(|name| Settings::new(name, ReplicaId(1), []));
+    let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let open = |settings: &Settings, start, path| {
+        Member::<_, ()>::open(
+            settings.host.clone(),
+            settings.id,
+            start,
+            Lines::default(),
+            Disks::directory(path)?,
+            Duration::ZERO,
+        )
+        .map(|(member, _)| member.replica().unwrap().configuration().voters.len())
+    };
+    assert_eq!(open(&old, Start::Bootstrap([1, 2, 3].map(ReplicaId).into()), &from), Ok(3));
+    recover(&old, &new, from.path(), to.path()).unwrap();
+    assert_eq!(open(&new, Start::Resume, &to), Ok(1));
+    assert_eq!(open(&old, Start::Resume, &to), Err(StartError::OtherCluster));
+    assert_eq!(open(&old, Start::Resume, &from), Ok(3));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! The simulator has the engine's rules under faults. These tests cover what it replaces: `Member`, `Host` and real files.
 
+mod applying;
 mod bounds;
 mod cluster;
 #[cfg(feature = "disk")]

@@ -23,7 +23,7 @@ pub(super) type Share = (Workload, u32);
 
 /// The workloads that run the code of a layer. The first is the default of a recorded seed.
 pub(super) fn shares(layer: Layer) -> &'static [Share] {
-    use MachineName::{Cypher, Embedded, Graph, Hosts, Log, Registers, Transactions, Upgrades};
+    use MachineName::{Cypher, Embedded, Graph, Hosts, Log, Registers, Services, Transactions, Upgrades};
     use Workload::{MadsimOneNode, MadsimOperations, MadsimTransactions, MadsimUpgrade, World};
     match layer {
         Layer::Raft | Layer::MultiRaft => {
@@ -36,7 +36,9 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
             (MadsimOperations, 35),
             (MadsimTransactions, 10),
         ],
-        Layer::Host => &[(World(Embedded), 70), (World(Hosts), 30)],
+        Layer::Host => {
+            &[(World(Embedded), 50), (World(Hosts), 15), (World(Services), 20), (MadsimOperations, 15)]
+        }
         Layer::Placement => &[(World(Upgrades), 40), (MadsimOperations, 40), (MadsimUpgrade, 20)],
         Layer::Graph => &[
             (World(Graph), 8),

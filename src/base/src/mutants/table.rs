@@ -865,4 +865,28 @@ mutants! {
         "duplicates while a constraint is being created";
     M424 Node Safety "a reader shares its snapshot although a log has grown since it began",
         "a commit and another reader between a reader's timestamp and its admission";
+    M425 Host Durability "a restart does not finish an interrupted installation",
+        "a crash between the log's write and the restore";
+    M426 Host Durability "a state is restored before the installation is logged",
+        "a snapshot, and a slow flush";
+    M427 Host Durability "a replica's state is deleted before its removal is logged",
+        "a crash during a removal";
+    M428 Host Safety "entries that are committed during a read from disk are skipped",
+        "a replay beside new commits";
+    M429 Host Safety "a restore does not wait for the batch that is being applied",
+        "a snapshot for a replica that applies in the background";
+    M430 Host Safety "a service's snapshot lacks its sessions",
+        "a retry at a restored replica";
+    M431 Host Safety "an expired session is forgotten at once",
+        "a retry after the session timeout";
+    M432 Host Safety "a forwarded command that timed out is reported as refused",
+        "a lost reply";
+    M433 Host Safety "a reply to a request from before a restart is accepted",
+        "a delayed reply, and a quick restart";
+    M434 Host Safety "a removed replica can be started again",
+        "a group that is added after its removal";
+    M435 Host Liveness "a member acknowledges its own pending commands",
+        "a retry beside a later command";
+    M436 Host Liveness "learned addresses are not stored",
+        "a restart of members that have moved";
 }

@@ -1,159 +1,116 @@
-//! Loading committed entries from the log and applying them.
+//! Applying committed entries, inline or as a task, and answering their requests.
 
-use alloc::{boxed::Box, collections::VecDeque, string::ToString as _, vec::Vec};
+use alloc::{string::ToString as _, vec::Vec};
 use core::mem;
 
-use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::wal::{Entry, EntryKind, GatherError, ReadError};
+use kotoba_consensus::raft::{GroupId, Index, Input, Instant, Now, Position};
+use kotoba_storage::wal::{Entry, EntryKind};
 
-use super::{Engine, LogJob, ReadPurpose, Step, known};
-use crate::{ReplicaError, StateMachine};
+use super::{Engine, Retention, Step, known};
+use crate::{ApplyCompletion, ApplyMode, ApplyTask, ReplicaError, StateMachine};
 
-/// No more entries are loaded while this many bytes wait, so that replaying a long log takes bounded memory.
-const QUEUE_BYTES_MAX: u64 = 4 << 20;
-/// What an entry costs besides its command, in memory and in the log.
-const ENTRY_OVERHEAD_BYTES: u64 = 64;
-
+/// A batch that an [`ApplyTask`] has, together with the state machine.
 #[derive(Clone, Debug)]
-pub(super) struct ApplyQueue {
-    pub(super) entries: VecDeque<Entry>,
+pub(super) struct Applying {
+    entries: Vec<Entry>,
     bytes: u64,
-    /// The last entry that was loaded.
-    loaded: Index,
-    commit: Index,
-    reading: Option<DiskRead>,
-    /// A `Step::Apply` is outstanding.
-    scheduled: bool,
+    began: Instant,
+    /// The machine has no storage of its own.
+    pub(super) in_memory: bool,
+    /// A compaction that waits for the machine.
+    pub(super) compaction: Option<Retention>,
+    /// The least index of a snapshot for a follower that waits for it.
+    pub(super) snapshot: Option<Index>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct DiskRead {
-    first: Index,
-    /// How many batches had ended when the read was planned.
-    batches: u64,
-}
-
-impl ApplyQueue {
-    pub(super) fn after(applied: Index) -> Self {
-        Self {
-            entries: VecDeque::new(),
-            bytes: 0,
-            loaded: applied,
-            commit: applied,
-            reading: None,
-            scheduled: false,
-        }
-    }
-
-    /// Drops the entries that a snapshot covers.
-    pub(super) fn skip_to(&mut self, index: Index) {
-        self.entries.retain(|entry| entry.index > index || mutant!(M227));
-        self.bytes = self.entries.iter().map(cost).sum();
-        self.loaded = self.loaded.max(index);
-    }
-
-    fn extend(&mut self, entries: Vec<Entry>) {
-        self.loaded = entries.last().map_or(self.loaded, |last| last.index);
-        self.bytes += entries.iter().map(cost).sum::<u64>();
-        self.entries.extend(entries);
-    }
-}
-
-fn cost(entry: &Entry) -> u64 {
-    entry.payload.len() as u64 + ENTRY_OVERHEAD_BYTES
+fn is_command(entry: &Entry) -> bool {
+    entry.kind == EntryKind::Normal
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    pub(super) fn committed(&mut self, id: GroupId, index: Index) {
-        known(&mut self.groups, id).queue.commit = index;
-        self.fetch(id);
-    }
-
-    /// Loads committed entries, and schedules applying them.
-    pub(super) fn fetch(&mut self, id: GroupId) {
-        let group = known(&mut self.groups, id);
-        let queue = &mut group.queue;
-        // An installation has already cut the missing entries from the log.
-        let may_load = group.install.is_none() && !group.stopped;
-        while may_load
-            && queue.loaded < queue.commit
-            && queue.reading.is_none()
-            && queue.bytes < QUEUE_BYTES_MAX
-        {
-            let first = queue.loaded.next();
-            let last = queue.commit.min(Index(first.0 + QUEUE_BYTES_MAX / ENTRY_OVERHEAD_BYTES));
-            match self.log.entries(id, first, last, QUEUE_BYTES_MAX) {
-                Ok(entries) => {
-                    assert!(!entries.is_empty(), "the log returns at least one entry");
-                    queue.extend(entries);
-                }
-                Err(GatherError::OnDisk(plan)) => {
-                    queue.reading = Some(DiskRead { first, batches: self.writes.ended });
-                    self.effects.log_task(LogJob::Read(Box::new(plan), ReadPurpose::Apply));
-                }
-                Err(GatherError::Gone | GatherError::Damaged) => {
-                    return self.stop(id, ReplicaError::EntriesUnreadable(first));
-                }
-            }
-        }
-        if !queue.entries.is_empty() && !mem::replace(&mut queue.scheduled, true) {
-            self.effects.step(Step::Apply(id));
-        }
-    }
-
-    pub(super) fn fetched(&mut self, id: GroupId, entries: Result<Vec<Entry>, ReadError>) {
-        let group = known(&mut self.groups, id);
-        let read = group.queue.reading.expect("a read was planned");
-        let overtaken = group.install.is_some() || read.first != group.queue.loaded.next();
-        match entries {
-            _ if overtaken && !mutant!(M228) => {}
-            Ok(entries) => group.queue.extend(entries),
-            // A write may move entries to a new segment and delete the old one. Its receipt has their new places.
-            Err(ReadError::Gone) if read.batches != self.writes.ended => {}
-            Err(ReadError::Gone) if self.writes.is_busy() => return self.writes.fetch_after.push(id),
-            Err(_) => return self.stop(id, ReplicaError::EntriesUnreadable(read.first)),
-        }
-        self.resume_fetch(id);
-    }
-
-    pub(super) fn resume_fetch(&mut self, id: GroupId) {
-        known(&mut self.groups, id).queue.reading = None;
-        self.fetch(id);
-    }
-
-    /// Applies one batch and answers its requests. Returns its last index.
-    pub(super) fn apply(&mut self, id: GroupId) -> Option<Index> {
-        let not_leader = self.not_leader(id);
-        let group = known(&mut self.groups, id);
-        group.queue.scheduled = false;
-        let machine = group.machine.as_mut().filter(|_| !group.stopped)?;
-        let count = self.config.apply_batch.min(group.queue.entries.len());
-        let last = group.queue.entries.get(count.checked_sub(1)?)?.position();
-        let (mut commands, mut bytes) = (Vec::with_capacity(count), 0);
-        for entry in group.queue.entries.drain(..count) {
-            bytes += cost(&entry);
-            group.changes.applied(&entry, not_leader, &mut self.effects);
-            if entry.kind == EntryKind::Normal {
-                commands.push((entry.position(), entry.payload));
-            }
+    /// Applies up to `limit` entries, and returns the core's input and the number of commands; or issues a task for them.
+    pub(crate) fn apply(&mut self, now: Now, id: GroupId, limit: usize) -> Option<(Input, usize)> {
+        let group = self.groups.get_mut(&id)?;
+        let limit = match self.config.apply_mode {
+            _ if group.machine.is_none() => 0,
+            ApplyMode::Inline => limit,
+            ApplyMode::Background { .. } => group.batch_size.limit(now.monotonic, &self.config.timing),
+        };
+        let (mut entries, bytes) = self.replicas.take_entries(id, limit.min(self.config.apply_batch))?;
+        let mut commands = Vec::with_capacity(entries.len());
+        let take = |entry: &mut Entry| (entry.position(), mem::take(&mut entry.payload));
+        commands.extend(entries.iter_mut().filter(|entry| is_command(entry)).map(take));
+        if let Some(machine) = group.machine.take_if(|_| self.config.apply_mode != ApplyMode::Inline) {
+            let (began, in_memory) = (now.monotonic, machine.durable_index().is_none());
+            group.applying =
+                Some(Applying { entries, bytes, began, in_memory, compaction: None, snapshot: None });
+            self.effects.count_task(id);
+            self.effects.apply_tasks.push_back(ApplyTask {
+                origin: self.effects.origin,
+                group: id,
+                machine,
+                commands,
+            });
+            return None;
         }
         let mut replies = Vec::with_capacity(commands.len());
-        if let Err(error) = machine.apply_batch(&commands, &mut replies) {
+        if let Err(error) = group.machine.as_mut()?.apply_batch(&commands, &mut replies) {
             self.stop(id, ReplicaError::Apply(error.to_string()));
             return None;
         }
         assert_eq!(replies.len(), commands.len(), "apply_batch must push one reply for each command");
-        group.queue.bytes -= bytes;
+        Some((self.finish_batch(now, id, (&entries, bytes), replies), commands.len()))
+    }
+
+    pub(crate) fn next_apply_task(&mut self) -> Option<ApplyTask<M>> {
+        self.effects.apply_tasks.pop_front()
+    }
+
+    pub(crate) fn complete_apply(&mut self, now: Now, completion: ApplyCompletion<M>) {
+        let ApplyCompletion { origin, group: id, result } = completion;
+        if origin != self.effects.origin {
+            return;
+        }
+        self.task_ended(id);
+        let Some(group) = self.groups.get_mut(&id).filter(|group| !group.stopped) else { return };
+        let batch = group.applying.take().expect("a task was issued");
+        let (machine, replies) = match result {
+            Ok(done) => done,
+            Err(reason) => return self.stop(id, ReplicaError::Apply(reason)),
+        };
+        group.machine = Some(machine);
+        group.batch_size.record(replies.len(), batch.began..now.monotonic, &self.config.timing);
+        let input = self.finish_batch(now, id, (&batch.entries, batch.bytes), replies);
+        self.effects.input(id, input);
+        if let Some(retention) = batch.compaction {
+            self.compact(id, retention);
+        }
+        if let Some(at_least) = batch.snapshot {
+            self.build(now, id, at_least);
+        }
+    }
+
+    fn finish_batch(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        (entries, bytes): (&[Entry], u64),
+        replies: Vec<M::Reply>,
+    ) -> Input {
+        let not_leader = self.not_leader(id);
+        let group = known(&mut self.groups, id);
+        let last: Position = entries.last().expect("a batch is not empty").position();
+        entries.iter().for_each(|entry| group.changes.applied(entry, not_leader, &mut self.effects));
         let before = mem::replace(&mut group.applied, last);
-        self.log.applied(id, last.index);
-        let results = commands.iter().map(|(position, _)| *position).zip(replies);
+        let results = entries.iter().filter(|entry| is_command(entry)).map(Entry::position).zip(replies);
         group.answer_proposals(results, not_leader, &mut self.effects);
         group.serve_reads(&mut self.effects);
         if last.term > before.term && group.has_requests() {
             self.effects.step(Step::Expire(id));
         }
-        self.fetch(id);
+        let input = self.replicas.applied(id, last.index);
+        self.follow_directives(now);
         self.count_applied(id, bytes);
-        Some(last.index)
+        input
     }
 }

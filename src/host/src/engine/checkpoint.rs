@@ -9,7 +9,7 @@ use core::{mem, time::Duration};
 use kotoba_consensus::raft::{GroupId, Index, Input, Instant, Now, ReplicaId, SnapshotDescriptor};
 use kotoba_storage::wal::DiskError;
 
-use super::{Engine, FileName, FileWriter, Origin, SnapshotFile, SnapshotJob, known};
+use super::{Engine, FileName, FileWriter, Origin, Retention, SnapshotFile, SnapshotJob, known};
 use crate::{Config, StateMachine};
 
 /// An outdated snapshot is kept for this long after a chunk of it was last sent.
@@ -23,17 +23,6 @@ const CATCH_UP_FACTOR: u64 = 4;
 const BACKOFF_FACTOR: u32 = 4;
 /// The attempt may have spanned a stall or a clock jump, and the group may need that follower to commit.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
-
-/// What a compaction leaves of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
-    /// Entries before the durable state.
-    pub entries: u64,
-    /// See [`Input::Compact`].
-    pub keep_bytes: u64,
-    /// See [`Input::Compact`].
-    pub most_bytes: u64,
-}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Snapshots {
@@ -88,7 +77,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     /// The retention of the settings, raised for members that are catching up after a snapshot.
     pub fn retention(&mut self, id: GroupId) -> Retention {
         let mut keep_bytes = self.config.retain_bytes;
-        if let (Some(group), Some(own)) = (self.groups.get_mut(&id), self.node.replica(id)) {
+        if let (Some(group), Some(own)) = (self.groups.get_mut(&id), self.replicas.node().replica(id)) {
             let receivers = &mut group.snapshots.receivers;
             receivers.retain(|&member, _| {
                 own.followers().any(|(id, _)| id == member) && !own.has_caught_up(member)
@@ -104,13 +93,15 @@ impl<M: StateMachine, T> Engine<M, T> {
     /// Compacts the log, after writing a checkpoint if the machine needs one.
     pub fn compact(&mut self, id: GroupId, retention: Retention) {
         let Some(group) = self.groups.get_mut(&id).filter(|group| !group.stopped) else { return };
+        if let Some(applying) = &mut group.applying {
+            applying.compaction = Some(retention);
+        }
         let Some(machine) = &group.machine else { return };
         let snapshots = &mut group.snapshots;
         if let Some(durable) = machine.durable_index() {
             snapshots.applied_bytes = 0;
             snapshots.checkpoint.take_if(|file| file.position.index <= durable);
-            let index = if mutant!(M217) { group.applied.index } else { durable.min(group.applied.index) };
-            self.allow_purge(id, index, retention);
+            self.allow_purge(id, durable, retention);
             self.collect_garbage(id);
         } else if let Some(saving) = &mut snapshots.saving {
             saving.retention = retention;
@@ -149,15 +140,15 @@ impl<M: StateMachine, T> Engine<M, T> {
         let expected = group.snapshots.threshold(&self.config).saturating_add(kept);
         if u64::from(segments) / 2 > expected.div_ceil(self.config.segment_bytes) {
             // After a restart, the entries may not be applied yet.
-            group.snapshots.overdue = self.log.last(id) != Some(group.applied);
+            group.snapshots.overdue = self.replicas.log().last(id) != Some(group.applied);
             self.compact_all(id);
         }
     }
 
     fn allow_purge(&mut self, id: GroupId, durable: Index, retention: Retention) {
-        let Retention { entries, keep_bytes, most_bytes } = retention;
-        let index = Index(durable.0.saturating_sub(entries));
-        self.effects.input(id, Input::Compact { index, keep_bytes, most_bytes });
+        if let Some(input) = self.replicas.compact(id, durable, retention) {
+            self.effects.input(id, input);
+        }
     }
 
     /// Freezes the state and has it written, unless that is under way or there is no state yet.
@@ -192,7 +183,8 @@ impl<M: StateMachine, T> Engine<M, T> {
                 .checkpoint
                 .is_none_or(|old| old.position.index <= file.position.index || mutant!(M219))
         };
-        let in_memory = group.machine.as_ref().is_some_and(|machine| machine.durable_index().is_none());
+        let in_memory = group.machine.as_ref().is_some_and(|machine| machine.durable_index().is_none())
+            || group.applying.as_ref().is_some_and(|applying| applying.in_memory);
         if let Some(file) = file.filter(|file| in_memory && is_newest(file)) {
             group.snapshots.checkpoint = Some(file);
             let index = if mutant!(M216) { group.applied.index } else { file.position.index };
@@ -216,6 +208,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             file.position.index >= at_least && group.snapshots.unreadable != Some(file.name)
         };
         let checkpoint = group.snapshots.checkpoint.filter(is_usable);
+        if let Some(applying) = group.applying.as_mut().filter(|_| checkpoint.is_none()) {
+            applying.snapshot = Some(at_least);
+            return;
+        }
         if checkpoint.is_none()
             && group.applied.index >= at_least
             && now.monotonic >= group.snapshots.backoff_until
@@ -254,24 +250,28 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.collect_garbage(id);
     }
 
-    /// Gives up the transfers that a log which begins at `start` has outdated.
+    /// Gives up the snapshots that a log which begins at `start` has outdated.
     pub(super) fn release_snapshots(&mut self, now: Now, id: GroupId, start: Index) {
         let group = known(&mut self.groups, id);
         group.snapshots.served.take_if(|(file, used)| {
             file.position.index < start && now.monotonic.since(*used) > SERVE_IDLE_MAX
         });
-        group.incoming.take_if(|incoming| incoming.position.index <= start);
         self.collect_garbage(id);
     }
 
     /// Deletes the files that nothing refers to.
     pub(super) fn collect_garbage(&mut self, id: GroupId) {
         let group = known(&mut self.groups, id);
+        // A restart may need the snapshot that a stopped replica was installing.
+        if group.stopped {
+            return;
+        }
+        group.received.take_if(|received| self.replicas.transfer(id) != Some(received.transfer));
+        let is_given_up = mutant!(M238) && self.replicas.is_installing(id);
         let in_use = [
             group.snapshots.checkpoint.map(|file| file.name),
             group.snapshots.served.map(|(file, _)| file.name),
-            group.incoming.as_ref().map(|incoming| incoming.name),
-            group.install.map(|install| install.file.name).filter(|_| !mutant!(M238)),
+            group.received.as_ref().map(|received| received.name).filter(|_| !is_given_up),
         ];
         for name in mem::take(&mut group.snapshots.files) {
             if in_use.contains(&Some(name)) {

@@ -1,47 +1,31 @@
 //! What the engine holds of one group besides its replica.
 
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{boxed::Box, vec::Vec};
 
-use kotoba_consensus::{
-    multiraft::GroupMessage,
-    raft::{PeerId, Position, ReplicaId},
-};
-use kotoba_storage::wal::Entry;
+use kotoba_consensus::raft::{Position, ReplicaId};
 
 use super::{
-    apply::ApplyQueue,
-    checkpoint::Snapshots,
-    install::{Incoming, Install},
-    membership::Changes,
-    requests::Requests,
+    apply::Applying, checkpoint::Snapshots, install::Received, membership::Changes, requests::Requests,
 };
-use crate::StateMachine;
+use crate::{StateMachine, pacing::BatchSize};
 
 /// The state machine, requests and snapshots of one replica.
 #[derive(Clone, Debug)]
 pub struct Group<M: StateMachine, T> {
-    /// `None` for a witness, and while a task restores it.
+    /// `None` for a witness, and while a task has it.
     pub(super) machine: Option<M>,
     pub(super) witness: bool,
-    /// Its log is beyond repair and takes no writes.
-    pub(super) damaged: bool,
     /// No pending request can succeed any more.
     pub(super) failed: bool,
     /// Its replica was taken out of the core.
     pub(super) stopped: bool,
     pub(super) applied: Position,
-    pub(super) queue: ApplyQueue,
+    pub(super) applying: Option<Applying>,
+    pub(super) batch_size: BatchSize,
     pub(super) requests: Requests<M::Query, T>,
     pub(super) changes: Changes<T>,
     pub(super) snapshots: Snapshots,
-    pub(super) incoming: Option<Box<Incoming>>,
-    pub(super) install: Option<Install>,
-    /// Messages that wait for the disk. The payload of each queue's first one is being read.
-    pub(super) outboxes: BTreeMap<PeerId, VecDeque<Box<GroupMessage>>>,
+    pub(super) received: Option<Box<Received>>,
     /// The replicas heard of, oldest first, if routes follow from their ids.
     pub(super) learned_routes: Option<Vec<ReplicaId>>,
 }
@@ -51,17 +35,15 @@ impl<M: StateMachine, T> Group<M, T> {
         Self {
             witness: machine.is_none(),
             machine,
-            damaged: false,
             failed: false,
             stopped: false,
             applied,
-            queue: ApplyQueue::after(applied.index),
+            applying: None,
+            batch_size: BatchSize::default(),
             requests: Requests::default(),
             changes: Changes::default(),
             snapshots,
-            incoming: None,
-            install: None,
-            outboxes: BTreeMap::new(),
+            received: None,
             learned_routes: None,
         }
     }
@@ -74,20 +56,5 @@ impl<M: StateMachine, T> Group<M, T> {
     /// The last applied entry.
     pub fn applied(&self) -> Position {
         self.applied
-    }
-
-    /// Committed entries that are loaded and not applied yet.
-    pub fn unapplied(&self) -> &VecDeque<Entry> {
-        &self.queue.entries
-    }
-
-    /// Whether the log is beyond repair.
-    pub fn is_damaged(&self) -> bool {
-        self.damaged
-    }
-
-    /// Whether the log begins at a snapshot that the state machine does not hold yet.
-    pub fn is_installing(&self) -> bool {
-        self.install.is_some()
     }
 }

@@ -137,7 +137,7 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Adds a learner, and promotes it when it has caught up.
     pub fn add_voter(&mut self, now: Now, id: GroupId, replica: ReplicaId, tag: T) {
-        match self.node.replica(id).map(|own| own.role().role) {
+        match self.replicas.node().replica(id).map(|own| own.role().role) {
             Some(RoleKind::Leader) => {}
             None | Some(RoleKind::Faulted) => {
                 return self.effects.reconfigured(tag, Err(RequestError::Unavailable));
@@ -155,7 +155,7 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Ends the promotions that are over, and returns the next change that one of the others needs.
     pub(super) fn promote(&mut self, now: Now, id: GroupId) -> Option<Input> {
-        let own = self.node.replica(id)?;
+        let own = self.replicas.node().replica(id)?;
         let changes = &mut known(&mut self.groups, id).changes;
         for mut promotion in mem::take(&mut changes.promotions) {
             match promotion.outcome(now, own) {

@@ -1,4 +1,4 @@
-//! The rules for driving the consensus core, without a schedule.
+//! An application's state machines, requests and snapshot files on a [`ReplicaSet`], without a schedule.
 //!
 //! The engine turns the core's outputs into [`Effect`]s, and leaves it to a scheduler when each [`Step`] and task runs. Every
 //! order is safe. [`Host`](super::Host) runs them first in, first out; the simulator delays and reorders them, and checks
@@ -11,8 +11,8 @@ mod apply;
 mod checkpoint;
 mod group;
 mod install;
+mod lifecycle;
 mod membership;
-mod outbox;
 mod recovery;
 mod requests;
 mod routing;
@@ -26,34 +26,33 @@ use alloc::{
 };
 use core::fmt;
 
-use bytes::Bytes;
 use kotoba_consensus::{
     multiraft::{GroupMessage, Node, NodeInput, NodeOutput},
     raft::{
-        Body, GroupId, Index, Input, Instant, Now, Output, PayloadId, PeerId, Position, TransferOutcome,
-        WriteFault, WriteToken,
+        GroupId, Index, Input, Instant, Now, Output, PeerId, Position, TransferOutcome, WriteFault,
+        WriteToken,
     },
 };
-use kotoba_storage::wal::{LogIndex, Payload};
+use kotoba_storage::wal::{LogIndex, ReadError};
 
+pub(crate) use self::recovery::open_disks;
 pub use self::{
-    checkpoint::Retention,
     group::Group,
     recovery::{Recovered, log_id, open},
 };
 use super::{
-    Action, Completion, Config, Event, LogTask, ReplicaError, RequestError, SnapshotTask, StateMachine, Task,
+    Action, ApplyTask, Completion, Config, Event, LogTask, ReplicaError, RequestError, SnapshotTask,
+    StateMachine, Task,
+    replicas::{Directive, ReplicaSet, STAGED},
 };
 pub use super::{
     envelope::{Content, Envelope},
+    replicas::{ReadPurpose, Retention},
     storage::{
-        FileName, FileWriter, LogJob, LogOutcome, Origin, Outcome, Progress, ReadPurpose, SnapshotFile,
-        SnapshotJob, SnapshotOutcome,
+        FileName, FileWriter, LogJob, LogOutcome, Origin, Outcome, Progress, SnapshotFile, SnapshotJob,
+        SnapshotOutcome,
     },
 };
-
-/// The core's name for [`Staged`] bytes. One is enough, because one input is handled at a time.
-const STAGED: PayloadId = PayloadId(0);
 
 /// Something that the engine asks of its scheduler.
 pub enum Effect<M: StateMachine, T> {
@@ -82,19 +81,17 @@ pub enum Step {
     Expire(GroupId),
     /// Advance the pending `add_voter` requests.
     Promote(GroupId),
+    /// Try again to remove a group.
+    Remove(GroupId),
     /// Offer again the batch that found the disk full.
     RetryWrite,
 }
 
-/// The bytes and requests that belong to the input being handled.
+/// The requests that belong to the input being handled.
 #[derive(Clone)]
 enum Staged<T> {
     Nothing,
-    Received(Payload),
-    Proposal {
-        commands: Vec<Bytes>,
-        tags: Vec<T>,
-    },
+    Proposal(Vec<T>),
     Change(T),
     /// A change on behalf of the promotion at this place of the group's list.
     Promotion(usize),
@@ -103,8 +100,8 @@ enum Staged<T> {
 /// All replicas of a host, with their state machines and pending requests.
 pub struct Engine<M: StateMachine, T> {
     config: Config,
-    node: Node,
-    log: LogIndex,
+    replicas: ReplicaSet,
+    registry: lifecycle::Registry<M>,
     groups: BTreeMap<GroupId, Group<M, T>>,
     writes: writes::Writes,
     staged: Staged<T>,
@@ -115,6 +112,9 @@ pub struct Engine<M: StateMachine, T> {
 struct Effects<M: StateMachine, T> {
     origin: Origin,
     queue: VecDeque<Effect<M, T>>,
+    apply_tasks: VecDeque<ApplyTask<M>>,
+    /// How many tasks each group has outstanding.
+    tasks: BTreeMap<GroupId, usize>,
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
@@ -130,12 +130,17 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// The consensus core.
     pub fn node(&self) -> &Node {
-        &self.node
+        self.replicas.node()
     }
 
     /// The log, including writes that are not durable yet.
     pub fn log(&self) -> &LogIndex {
-        &self.log
+        self.replicas.log()
+    }
+
+    /// The replicas.
+    pub fn replicas(&self) -> &ReplicaSet {
+        &self.replicas
     }
 
     /// A group that is running.
@@ -158,18 +163,10 @@ impl<M: StateMachine, T> Engine<M, T> {
             Content::Message(message, payload) => (*message, payload),
         };
         self.learn_route(group, message.from);
-        if !self.node.may_speak_for(from, group, message.from) {
-            return None;
-        }
-        // Log repair: a replacement must have the checksum of the damaged entry.
-        if let (Body::Append(append), Payload::Entries(entries)) = (&message.body, &payload)
-            && !self.log.fits(group, &append.entries, entries.iter().map(|(_, command)| command))
-        {
-            return None;
-        }
-        let name = (!matches!(payload, Payload::None)).then_some(STAGED);
-        self.staged = Staged::Received(payload);
-        Some(NodeInput::Group { group, input: Input::Message { message, payload: name } })
+        Some(NodeInput::Group {
+            group,
+            input: self.replicas.receive(Some(from), group, message, payload).ok()?,
+        })
     }
 
     /// Does deferred work.
@@ -182,13 +179,19 @@ impl<M: StateMachine, T> Engine<M, T> {
                 }
                 (group, Input::Persisted { token, result })
             }
-            Step::Apply(group) => (group, Input::Applied(self.apply(group)?)),
+            Step::Apply(group) => (group, self.apply(now, group, usize::MAX)?.0),
             Step::ChunksStored(group, position, offset) => {
-                (group, self.report_chunks(group, position, offset)?)
+                let input = self.replicas.report_chunks(group, position, offset)?;
+                self.collect_garbage(group);
+                (group, input)
             }
             Step::Promote(group) => (group, self.promote(now, group)?),
             Step::Expire(group) => {
                 self.expire(now, group);
+                return None;
+            }
+            Step::Remove(group) => {
+                self.advance_removal(group);
                 return None;
             }
             Step::RetryWrite => {
@@ -204,66 +207,145 @@ impl<M: StateMachine, T> Engine<M, T> {
         if completion.origin != self.effects.origin && !mutant!(M226) {
             return;
         }
+        if let Outcome::Log(LogOutcome::Read(id, ..)) | Outcome::Snapshot(id, _) = *completion.outcome {
+            self.task_ended(id);
+        }
         match *completion.outcome {
             Outcome::Log(LogOutcome::Written(receipt, pinned)) => {
-                self.written(&receipt);
+                self.written(now, &receipt);
                 pinned.into_iter().for_each(|(id, segments)| self.release_segments(id, segments));
             }
             Outcome::Log(LogOutcome::NotWritten(writes, error)) => self.not_written(now, writes, &error),
-            Outcome::Log(LogOutcome::Read(id, ReadPurpose::Apply, entries)) => self.fetched(id, entries),
-            Outcome::Log(LogOutcome::Read(id, ReadPurpose::Send(peer), entries)) => {
-                self.entries_read(now, id, peer, entries);
+            Outcome::Log(LogOutcome::Read(id, purpose, entries)) => {
+                if let (ReadPurpose::Send(_), Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_)))) =
+                    (purpose, &entries)
+                {
+                    // Once the entry is compacted away, the follower gets a snapshot instead.
+                    self.effects.warn(id, alloc::format!("{error}; compacting the log"));
+                    self.compact_all(id);
+                }
+                self.replicas.entries_read(id, purpose, entries);
+            }
+            Outcome::Snapshot(id, SnapshotOutcome::Recovered(machine, state)) => {
+                self.state_recovered(now, id, machine, state);
+            }
+            Outcome::Snapshot(id, SnapshotOutcome::Removal(result)) => {
+                self.removal_task_ended(now, id, result);
+            }
+            Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(_)) => {
+                unreachable!("the engine issues no such task")
             }
             Outcome::Snapshot(id, _) if self.group(id).is_none() => {}
             Outcome::Snapshot(id, SnapshotOutcome::Saved(file)) => self.saved(now, id, file),
             Outcome::Snapshot(id, SnapshotOutcome::ChunkRead(file, peer, chunk)) => {
-                self.chunk_read(now, (id, peer), file, chunk);
+                self.chunk_read(id, peer, file, chunk);
             }
-            Outcome::Snapshot(id, SnapshotOutcome::ChunksStored(name, progress)) => {
-                self.chunks_stored(id, name, progress);
+            Outcome::Snapshot(_, SnapshotOutcome::ChunksStored(transfer, name, progress)) => {
+                self.chunks_stored(now, transfer, name, progress);
             }
-            Outcome::Snapshot(id, SnapshotOutcome::Restored(machine)) => self.restored(id, machine),
+            Outcome::Snapshot(id, SnapshotOutcome::Restored(machine)) => self.restored(now, id, machine),
             Outcome::Snapshot(_, SnapshotOutcome::Removed(_, Ok(()))) => {}
             Outcome::Snapshot(id, SnapshotOutcome::Removed(name, Err(error))) => {
                 self.effects.warn(id, alloc::format!("cannot delete {}: {error}", name.complete()));
             }
         }
+        self.follow_directives(now);
     }
 
     /// Gives the core an input.
     pub fn handle(&mut self, now: Now, input: NodeInput) {
-        self.node.handle(now, input);
+        self.replicas.handle(now, input);
     }
 
     /// See [`Node::excuse_lateness`].
     pub fn excuse_lateness(&mut self, now: Now) {
-        self.node.excuse_lateness(now);
+        self.replicas.excuse_lateness(now);
     }
 
     /// The core's next output.
     pub fn next_output(&mut self) -> Option<NodeOutput> {
-        self.node.poll_output()
+        self.replicas.next_output()
     }
 
     /// Acts on an output of the core. Only a `Send` and a `BuildSnapshot` may be delayed.
     pub fn process(&mut self, now: Now, output: NodeOutput) {
-        let (id, output) = match output {
-            NodeOutput::Send { peer, message } => return self.send(now, peer, Box::new(message)),
-            NodeOutput::Pulse { peer, pulse } => return self.effects.send(peer, Content::Heartbeats(pulse)),
-            NodeOutput::Group { group, output } => (group, output),
-        };
+        match &output {
+            NodeOutput::Send { message, .. } => {
+                if let Some((receiver, bytes)) = install::snapshot_transfer(&message.message) {
+                    known(&mut self.groups, message.group).snapshots.receivers.insert(receiver, bytes);
+                }
+            }
+            NodeOutput::Group { group, output: Output::Write(plan) }
+                if mutant!(M220) && plan.install.is_some() =>
+            {
+                known(&mut self.groups, *group).snapshots.checkpoint = None;
+                self.collect_garbage(*group);
+            }
+            NodeOutput::Group { .. } | NodeOutput::Pulse { .. } => {}
+        }
+        if let Some((id, output)) = self.replicas.process(output) {
+            self.on_output(now, id, output);
+        }
+        self.follow_directives(now);
+    }
+
+    fn follow_directives(&mut self, now: Now) {
+        while let Some(directive) = self.replicas.next_directive() {
+            match directive {
+                Directive::Send(peer, message, payload) => {
+                    self.effects.send(peer, Content::Message(Box::new(message), payload));
+                }
+                Directive::Pulse(peer, pulse) => self.effects.send(peer, Content::Heartbeats(pulse)),
+                Directive::Input(id, input) => self.effects.input(id, input),
+                Directive::Persisted(id, token, result, installed) => {
+                    if let Some(position) = installed {
+                        known(&mut self.groups, id).applied = position;
+                    }
+                    self.effects.step(Step::Persisted(
+                        id,
+                        token,
+                        result,
+                        installed.map(|position| position.index),
+                    ));
+                }
+                Directive::Apply(id) => self.effects.step(Step::Apply(id)),
+                Directive::ReadEntries(plan, purpose) => {
+                    self.effects.count_task(plan.group);
+                    let task = LogTask { origin: self.effects.origin, job: LogJob::Read(plan, purpose) };
+                    self.effects.action(Action::Task(Task::Log(task)));
+                }
+                Directive::ReadChunk(id, peer, _, chunk) => self.read_chunk(now, id, peer, &chunk),
+                Directive::StoreChunks(id, batch) => self.store_chunks(id, batch),
+                Directive::ReportChunks(id, position, offset) => {
+                    self.effects.step(Step::ChunksStored(id, position, offset));
+                }
+                Directive::Restore(id, _) => self.restore(id),
+                Directive::Purged(id, start) => {
+                    let group = known(&mut self.groups, id);
+                    if group.witness {
+                        group.applied = start;
+                    }
+                    self.effects.event(Event::Compacted(id, start.index));
+                    self.release_snapshots(now, id, start.index);
+                }
+                Directive::Created(id) => self.created(now, id),
+                Directive::Delete(id) => self.log_removed(id),
+                Directive::Failed(id, error) if self.group(id).is_some() => self.stop(id, error),
+                Directive::Failed(id, error) => self.effects.event(Event::Failed(id, error)),
+            }
+        }
+    }
+
+    fn on_output(&mut self, now: Now, id: GroupId, output: Output) {
         match output {
             Output::Proposed { first, last, .. } => self.proposed(now, id, first, last),
             Output::ProposalRefused { reason, .. } => self.proposal_refused(id, reason),
             _ if self.group(id).is_none() => {}
-            Output::Write(plan) => self.write(id, plan),
-            Output::Commit(index) => self.committed(id, index),
+            Output::Commit(index) => self.replicas.apply_through(id, index),
             Output::ReadReady { read, index } => self.read_confirmed(id, read, index, None),
             Output::ReadInherited { read, index, limbo } => self.read_confirmed(id, read, index, Some(limbo)),
             Output::ReadRefused { read, reason } => self.read_refused(id, read, reason),
-            Output::Purge(meta) => self.purge(now, id, *meta),
             Output::BuildSnapshot { at_least } => self.build(now, id, at_least),
-            Output::StoreChunk { chunk, .. } => self.store_chunk(id, &chunk),
             Output::RoleChanged(report) => self.effects.event(Event::Role(id, report)),
             Output::Members(members) => {
                 members.members().into_iter().for_each(|member| self.learn_route(id, member));
@@ -275,7 +357,9 @@ impl<M: StateMachine, T> Engine<M, T> {
             Output::TransferEnded(TransferOutcome::TimedOut) => {
                 self.transfer_ended(id, Err(RequestError::Unknown));
             }
-            Output::Send(_) => unreachable!("multiraft routes messages to peers"),
+            Output::Send(_) | Output::Write(_) | Output::Purge(_) | Output::StoreChunk { .. } => {
+                unreachable!("the replica set takes these")
+            }
         }
     }
 
@@ -286,9 +370,11 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Stops all replicas and ends their requests.
     pub fn shut_down(&mut self) {
+        self.registry.is_shut_down = true;
+        self.registry.starting.clear();
         for (&id, group) in &mut self.groups {
             (group.failed, group.stopped) = (true, true);
-            self.node.remove_group(id);
+            self.replicas.stop(id);
             self.effects.step(Step::Expire(id));
         }
     }
@@ -304,17 +390,21 @@ impl<M: StateMachine, T> Engine<M, T> {
     /// Takes a replica whose state cannot advance out of the core, so that it neither leads nor acknowledges.
     fn stop(&mut self, id: GroupId, error: ReplicaError) {
         known(&mut self.groups, id).stopped = true;
-        self.node.remove_group(id);
+        self.replicas.stop(id);
         self.fail(id, error);
     }
 }
 
 /// The group that an output, a step or a task names.
 fn known<G>(groups: &mut BTreeMap<GroupId, G>, id: GroupId) -> &mut G {
-    groups.get_mut(&id).expect("groups are stopped, never removed")
+    groups.get_mut(&id).expect("a group is removed only after its last task")
 }
 
 impl<M: StateMachine, T> Effects<M, T> {
+    fn new(origin: Origin) -> Self {
+        Self { origin, queue: VecDeque::new(), apply_tasks: VecDeque::new(), tasks: BTreeMap::new() }
+    }
+
     fn action(&mut self, action: Action<M, T, PeerId>) {
         self.queue.push_back(Effect::Action(action));
     }
@@ -343,11 +433,12 @@ impl<M: StateMachine, T> Effects<M, T> {
         self.event(Event::Warning(group, reason));
     }
 
-    fn log_task(&mut self, job: LogJob) {
-        self.action(Action::Task(Task::Log(LogTask { origin: self.origin, job })));
+    fn count_task(&mut self, group: GroupId) {
+        *self.tasks.entry(group).or_default() += 1;
     }
 
     fn snapshot_task(&mut self, group: GroupId, job: SnapshotJob<M, M::Snapshot>) {
+        self.count_task(group);
         let task = SnapshotTask { origin: self.origin, group, job: Box::new(job) };
         self.action(Action::Task(Task::Snapshot(task)));
     }
@@ -358,19 +449,19 @@ impl<M: StateMachine<Query: Clone> + Clone, T: Clone> Clone for Engine<M, T> {
         assert!(self.effects.queue.is_empty(), "take all effects before cloning");
         Self {
             config: self.config.clone(),
-            node: self.node.clone(),
-            log: self.log.clone(),
+            replicas: self.replicas.clone(),
+            registry: self.registry.clone(),
             groups: self.groups.clone(),
             writes: self.writes.clone(),
             staged: self.staged.clone(),
-            effects: Effects { origin: self.effects.origin, queue: VecDeque::new() },
+            effects: Effects { tasks: self.effects.tasks.clone(), ..Effects::new(self.effects.origin) },
         }
     }
 }
 
 impl<M: StateMachine, T> fmt::Debug for Engine<M, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.node.groups().map(|(id, replica)| (id, replica.status()))).finish()
+        f.debug_map().entries(self.node().groups().map(|(id, replica)| (id, replica.status()))).finish()
     }
 }
 

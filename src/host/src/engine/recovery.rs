@@ -1,28 +1,26 @@
 //! Starting from what the disks hold.
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
-    format,
-    string::ToString as _,
+    collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 
-use kotoba_consensus::{
-    multiraft::Node,
-    raft::{Configuration, GroupId, Index, Now, PeerId, Position, Replica, Restored, Settings},
-};
+use kotoba_consensus::raft::{Now, PeerId, Restored};
 use kotoba_storage::{
-    disk::{AppendDisk, DiskError, ReadDisk},
-    wal::{GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
+    disk::AppendDisk,
+    wal::{DamageKind, GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
 };
 
-use super::{
-    Effects, Engine, FileName, Group, Origin, SnapshotFile, Staged, checkpoint::Snapshots, writes::Writes,
-};
+use super::{Effects, Engine, Origin, Staged, lifecycle::Registry, writes::Writes};
 use crate::{
-    ClusterId, Config, Disks, Event, GroupConfig, LogStore, ReplicaError, SnapshotReader, SnapshotStore,
-    StartError, StateMachine, Storage,
+    ClusterId, Config, Disks, GroupConfig, LogStore, ReplicaError, SnapshotStore, StartError, StateMachine,
+    Storage,
+    replicas::{ReplicaSet, configurations, has_no_trace},
+    storage::{Checkpoints, Listing},
 };
+
+/// Bytes of entries that a group loads ahead of its state machine.
+const APPLY_WINDOW_BYTES: u64 = 4 << 20;
 
 /// Opened disks, and an engine that has no groups yet.
 #[derive(Debug)]
@@ -35,7 +33,6 @@ pub struct Recovered<M: StateMachine, T, D> {
     pub log: Recovery,
     /// What it held before new groups were written, if any were.
     pub log_before: Option<Recovery>,
-    files: BTreeMap<GroupId, Vec<FileName>>,
 }
 
 /// Opens the disks, and writes the first state of new groups. `first_state` returns it, or `None` if the group must exist.
@@ -50,22 +47,25 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
     first_state: impl Fn(&GroupConfig<M>) -> Option<Restored>,
 ) -> Result<Recovered<M, T, D>, StartError> {
     let cluster = config.cluster;
-    let options = WalOptions {
-        log_id: log_id(cluster, peer),
-        segment_bytes: config.segment_bytes,
-        rewrite_bytes_max: config.segment_bytes / 4,
+    let (mut writer, mut log, listing) = open_disks(&config, peer, log, &mut snapshots)?;
+    let registry = Registry {
+        logs: BTreeMap::new(),
+        files: listing.files,
+        tombstones: listing.removed,
+        damage: log.damage.iter().find(|it| !matches!(it.kind, DamageKind::Entries { .. })).copied(),
+        cleared: BTreeSet::new(),
+        owners: BTreeMap::new(),
+        starting: BTreeMap::new(),
+        removals: BTreeMap::new(),
+        is_shut_down: false,
     };
-    let (mut writer, mut log) = WalWriter::open(log, options).map_err(StartError::Log)?;
-    check_owner(log.log_id, cluster, peer)?;
-    groups.iter().try_for_each(|group| check_replica(group, &log))?;
-    let files = list_snapshots(&mut snapshots).map_err(StartError::Disk)?;
-    // A replica that begins anew under its old id would break its promises, so any trace of an earlier life forbids it.
-    let is_new = |group: &GroupConfig<M>| {
-        let has_state = group.machine.as_ref().and_then(M::durable_index) > Some(Index::ZERO);
-        let has_files = log.groups.contains_key(&group.group) || files.contains_key(&group.group);
-        !has_state && !has_files && log.damage.is_empty()
-    };
-    let new = groups.iter().filter(|group| group.danger_discard || is_new(group));
+    let groups = groups.iter().filter(|group| !registry.is_removed(group));
+    groups
+        .clone()
+        .try_for_each(|group| log.groups.get(&group.group).map_or(Ok(()), |log| check_replica(group, log)))?;
+    let new = groups.filter(|group| {
+        group.danger_discard || has_no_trace(&log, group.group) && !registry.has_state(group)
+    });
     let writes: Vec<_> =
         new.filter_map(|group| Some(GroupWrite::beginning(group.group, &first_state(group)?))).collect();
     let mut log_before = None;
@@ -74,21 +74,54 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
         writer.write(&writes).map_err(StartError::Write)?;
         let disk = writer.close().map_err(StartError::Write)?;
         log_before = Some(log);
-        (writer, log) = WalWriter::open(disk, options).map_err(StartError::Log)?;
+        (writer, log) = WalWriter::open(disk, log_options(&config, peer)).map_err(StartError::Log)?;
     }
     let origin = Origin(peer, log.boot);
     let engine = Engine {
-        node: Node::new(),
-        log: LogIndex::of_recovery(&log, config.cache_bytes),
+        replicas: ReplicaSet::new(LogIndex::of_recovery(&log, config.cache_bytes), APPLY_WINDOW_BYTES),
+        registry,
         groups: BTreeMap::new(),
         writes: Writes::default(),
         staged: Staged::Nothing,
-        effects: Effects { origin, queue: VecDeque::new() },
+        effects: Effects::new(origin),
         config,
     };
     let snapshots = SnapshotStore { disk: snapshots, cluster, origin };
     let storage = Storage { log: LogStore::new(writer, origin), snapshots };
-    Ok(Recovered { engine, storage, log, log_before, files })
+    Ok(Recovered { engine, storage, log, log_before })
+}
+
+/// Opens the log, lists the snapshots, and finishes the removals that a crash has interrupted.
+pub(crate) fn open_disks<D: AppendDisk>(
+    config: &Config,
+    peer: PeerId,
+    log: D,
+    snapshots: &mut D,
+) -> Result<(WalWriter<D>, Recovery, Listing), StartError> {
+    let (mut writer, mut log) = WalWriter::open(log, log_options(config, peer)).map_err(StartError::Log)?;
+    check_owner(log.log_id, config.cluster, peer)?;
+    let mut listing = Listing::read(snapshots).map_err(StartError::Disk)?;
+    if listing.is_incomplete {
+        return Err(StartError::Config(
+            "the directory is an unfinished recovery; delete it and recover again",
+        ));
+    }
+    if !listing.removing.is_empty() {
+        let removals =
+            listing.removing.iter().map(|it| GroupWrite { remove: true, ..GroupWrite::of(it.group) });
+        writer.write(&removals.collect::<Vec<_>>()).map_err(StartError::Write)?;
+        listing.removing.iter().try_for_each(|it| it.finish(snapshots)).map_err(StartError::Disk)?;
+        listing = Listing::read(snapshots).map_err(StartError::Disk)?;
+        // The write may have moved other groups' entries.
+        let disk = writer.close().map_err(StartError::Write)?;
+        (writer, log) = WalWriter::open(disk, log_options(config, peer)).map_err(StartError::Log)?;
+    }
+    Ok((writer, log, listing))
+}
+
+fn log_options(config: &Config, peer: PeerId) -> WalOptions {
+    let segment_bytes = config.segment_bytes;
+    WalOptions { log_id: log_id(config.cluster, peer), segment_bytes, rewrite_bytes_max: segment_bytes / 4 }
 }
 
 /// The id of a peer's log, which records whose it is.
@@ -107,9 +140,8 @@ fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), Start
 }
 
 /// Refuses settings that would make a known member forget what it has stored.
-fn check_replica<M>(group: &GroupConfig<M>, log: &Recovery) -> Result<(), StartError> {
-    let mut stored = log.groups.get(&group.group).into_iter().flat_map(configurations);
-    match stored.find(|members| members.is_member(group.replica)) {
+pub(super) fn check_replica<M>(group: &GroupConfig<M>, log: &RecoveredGroup) -> Result<(), StartError> {
+    match configurations(log).find(|members| members.is_member(group.replica)) {
         Some(_) if group.danger_discard => Err(StartError::Config(
             "danger_discard needs a new replica id, and must be set for one start only",
         )),
@@ -120,114 +152,30 @@ fn check_replica<M>(group: &GroupConfig<M>, log: &Recovery) -> Result<(), StartE
     }
 }
 
-fn configurations(log: &RecoveredGroup) -> impl Iterator<Item = &Configuration> {
-    [&log.start.configuration].into_iter().chain(log.configurations.iter().map(|entry| &entry.configuration))
-}
-
-fn list_snapshots(disk: &mut impl AppendDisk) -> Result<BTreeMap<GroupId, Vec<FileName>>, DiskError> {
-    // A process that was killed right after a rename leaves a name that a power failure could still take back.
-    if !mutant!(M241) {
-        disk.sync_dir()?;
-    }
-    let mut files = BTreeMap::<_, Vec<_>>::new();
-    for name in disk.list()?.iter().filter_map(|name| FileName::parse(name)) {
-        files.entry(name.group).or_default().push(name);
-    }
-    Ok(files)
-}
-
 impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
     /// Restores a group's state and starts its replica.
     ///
     /// # Errors
-    /// If its data is missing, damaged beyond repair or inconsistent. A replica with a damaged log is started all the same if
-    /// possible: it neither votes nor stores anything, but directs clients to the leader.
-    pub fn start(&mut self, now: Now, group: GroupConfig<M>, seed: u64) -> Result<(), ReplicaError> {
-        let GroupConfig { group: id, replica, mut machine, routes, .. } = group;
-        let found = self.log.groups.get(&id).ok_or(ReplicaError::LogMissing)?;
-        let lacking = self.storage.log.writer.mend(id);
-        let damage = lacking.is_none().then_some(ReplicaError::LogDamaged(found.damage));
-        let engine = &mut self.engine;
-        let mut snapshots = Snapshots::default();
-        snapshots.files = self.files.remove(&id).unwrap_or_default();
-        let applied = match &mut machine {
-            Some(machine) => {
-                engine.restore_state(&self.storage.snapshots.disk, found, &mut snapshots, machine)
-            }
-            None => Ok(found.start.position.index),
-        };
-        let applied = applied.map_err(|error| damage.clone().unwrap_or(error))?;
-        let Config { timing, limits, .. } = engine.config;
-        let settings =
-            Settings { id: replica, boot: self.log.boot, seed, timing, limits, witness: machine.is_none() };
-        let restored = Restored { damaged: damage.is_some(), ..found.restored(applied) };
-        let lacking = lacking.filter(|_| !mutant!(M242)).unwrap_or_default();
-        let own = Replica::recover_lacking(settings, restored, lacking, now)
-            .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
-        let members: Vec<_> = configurations(found).flat_map(Configuration::members).collect();
-        if let Some(index) = own.lacking().next().filter(|_| members.iter().all(|member| *member == replica))
-        {
-            return Err(ReplicaError::LastCopyDamaged(index));
+    /// If its data is missing, and those of [`ReplicaSet::recover`].
+    pub fn start(&mut self, now: Now, mut group: GroupConfig<M>, seed: u64) -> Result<(), ReplicaError> {
+        let (id, engine) = (group.group, &mut self.engine);
+        if engine.registry.is_removed(&group) {
+            return Err(ReplicaError::Removed);
         }
-        if let count @ 1.. = own.lacking().count() {
-            engine.effects.event(Event::Repairing(id, count));
-        }
-        let term = found.index.term_at(applied).unwrap_or(found.start.position.term);
-        let mut group = Group::new(machine, Position::new(applied, term), snapshots);
-        (group.damaged, group.failed) = (damage.is_some(), damage.is_some());
-        group.learned_routes = routes.is_none().then(Vec::new);
-        engine.groups.insert(id, group);
-        engine.node.add_group(id, own, routes.unwrap_or_default());
-        engine.log.applied(id, applied);
-        [replica].into_iter().chain(members).for_each(|member| engine.learn_route(id, member));
-        damage.map_or(Ok(()), Err)?;
-        engine.collect_garbage(id);
-        Ok(())
+        let log = self.log.groups.get(&id).ok_or(ReplicaError::LogMissing)?;
+        let files = engine.registry.files.get(&id).map_or(&[][..], Vec::as_slice);
+        let checkpoints =
+            Checkpoints { disk: &self.storage.snapshots.disk, cluster: engine.config.cluster, log, files };
+        let state = checkpoints.recover(group.machine.as_mut());
+        engine.resume(now, (group, seed), (log, self.storage.log.writer.mend(id)), state)
     }
-}
 
-impl<M: StateMachine, T> Engine<M, T> {
-    /// Restores the newest intact snapshot that the log continues, if the machine needs one. Returns the applied index.
-    fn restore_state(
-        &mut self,
-        disk: &dyn ReadDisk,
-        log: &RecoveredGroup,
-        snapshots: &mut Snapshots,
-        machine: &mut M,
-    ) -> Result<Index, ReplicaError> {
-        let (durable, start) = (machine.durable_index(), log.start.position.index);
-        let applied = log.start.covering(durable.unwrap_or_default());
-        if durable >= Some(start) {
-            return Ok(applied);
+    /// Keeps the groups that were not started for `add_group`.
+    pub(crate) fn finish(self) -> (Engine<M, T>, Storage<D>) {
+        let Self { mut engine, mut storage, log, .. } = self;
+        for (id, log) in log.groups.into_iter().filter(|(id, _)| !engine.groups.contains_key(id)) {
+            engine.registry.logs.insert(id, (log, storage.log.writer.mend(id)));
         }
-        let mut unreadable = Vec::new();
-        let mut candidates = Vec::new();
-        for &name in &snapshots.files {
-            match SnapshotFile::open(disk, name, self.config.cluster) {
-                // A received snapshot whose installation was not logged may lie beyond the log.
-                Ok(file) if log.index.holds(file.position) || mutant!(M222) => candidates.push(file),
-                Ok(_) | Err(DiskError::NotFound) => {}
-                Err(error) => unreadable.push((name, error)),
-            }
-        }
-        candidates.sort_by_key(|file| file.position.index);
-        // Verified first, so that a damaged file leaves the machine as it is for an older one, or for the log.
-        let intact = |file: &SnapshotFile| {
-            file.verify(disk).map_err(|error| unreadable.push((file.name, error))).is_ok()
-        };
-        snapshots.checkpoint = candidates.into_iter().rfind(intact);
-        let failed = |name: FileName, reason| ReplicaError::Restore { file: name.complete(), reason };
-        for (name, error) in unreadable {
-            if snapshots.checkpoint.is_none() && applied < start {
-                return Err(failed(name, error.to_string()));
-            }
-            self.effects.warn(name.group, format!("recovering without {}: {error}", name.complete()));
-        }
-        let Some(file) = snapshots.checkpoint else {
-            return Ok(if mutant!(M243) { start } else { applied });
-        };
-        SnapshotReader::restore(disk, file, machine).map_err(|error| failed(file.name, error.to_string()))?;
-        snapshots.checkpoint.take_if(|file| machine.durable_index() >= Some(file.position.index));
-        Ok(file.position.index)
+        (engine, storage)
     }
 }

@@ -1,39 +1,38 @@
 //! Proposals and reads, from submission to their one outcome.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 use core::mem;
 
 use bytes::Bytes;
 use kotoba_consensus::{
     multiraft::NodeInput,
-    raft::{GroupId, Index, Input, Instant, Limbo, Now, Position, Proposal, ReadId, ReadMode, Refusal},
+    raft::{GroupId, Index, Input, Instant, Limbo, Now, Position, ReadId, ReadMode, Refusal},
 };
 use kotoba_storage::wal::EntryKind;
 
-use super::{Effects, Engine, Group, STAGED, Staged, Step, known};
-use crate::{Action, RequestError, Response, StateMachine};
+use super::{Effects, Engine, Group, Staged, Step, known};
+use crate::{
+    Action, ApplyMode, RequestError, Response, StateMachine,
+    replicas::{AppliedWaiters, ProposalQueue},
+};
 
 /// Pending requests are scanned for timeouts at most this often per timeout.
 const SCANS_PER_TIMEOUT: u32 = 8;
 
 #[derive(Clone, Debug)]
 pub(super) struct Requests<Q, T> {
-    /// Ordered by index. An index occurs twice if this replica appended there in two terms: the earlier entry may survive
-    /// in another log, and either may be committed.
-    proposals: VecDeque<Appended<T>>,
+    /// With their deadlines.
+    proposals: ProposalQueue<(Instant, T)>,
     /// Reads that wait for their read index.
     unconfirmed: BTreeMap<ReadId, Read<Q, T>>,
     /// Reads that wait until that index is applied.
-    confirmed: Vec<(Index, Read<Q, T>)>,
+    confirmed: AppliedWaiters<Read<Q, T>>,
     reads_begun: u64,
     /// When the outstanding timer of `Step::Expire` fires.
     timer: Option<Instant>,
 }
 
-/// A request that has a log entry.
+/// A membership change that has a log entry.
 #[derive(Clone, Debug)]
 pub(super) struct Appended<T> {
     pub(super) position: Position,
@@ -51,9 +50,9 @@ struct Read<Q, T> {
 impl<Q, T> Default for Requests<Q, T> {
     fn default() -> Self {
         Self {
-            proposals: VecDeque::new(),
+            proposals: ProposalQueue::default(),
             unconfirmed: BTreeMap::new(),
-            confirmed: Vec::new(),
+            confirmed: AppliedWaiters::default(),
             reads_begun: 0,
             timer: None,
         }
@@ -69,17 +68,22 @@ impl<M: StateMachine, T> Effects<M, T> {
 impl<M: StateMachine, T> Engine<M, T> {
     /// The input that proposes these commands. Each has a tag.
     pub fn propose(&mut self, id: GroupId, commands: Vec<Bytes>, tags: Vec<T>) -> Option<NodeInput> {
-        if self.group(id).is_none() {
-            tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(RequestError::Unavailable)));
-            return None;
-        }
-        let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
-        let bytes = commands.iter().map(|command| command.len() as u64).sum();
-        self.staged = Staged::Proposal { commands, tags };
-        Some(NodeInput::Group {
-            group: id,
-            input: Input::Propose(Proposal { count, bytes, payload: STAGED }),
-        })
+        let error = match self.config.apply_mode {
+            _ if self.group(id).is_none() => RequestError::Unavailable,
+            ApplyMode::Background { backlog } if self.replicas.backlog(id) > backlog && self.leads(id) => {
+                RequestError::Busy
+            }
+            ApplyMode::Inline | ApplyMode::Background { .. } => {
+                self.staged = Staged::Proposal(tags);
+                return Some(NodeInput::Group { group: id, input: self.replicas.propose(commands) });
+            }
+        };
+        tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(error)));
+        None
+    }
+
+    fn leads(&self, id: GroupId) -> bool {
+        self.node().replica(id).is_some_and(|own| own.role().leader == Some(own.id()))
     }
 
     /// The input that begins a linearizable read.
@@ -106,34 +110,28 @@ impl<M: StateMachine, T> Engine<M, T> {
         let deadline = self.start_timeout(now, id);
         let group = known(&mut self.groups, id);
         match mem::replace(&mut self.staged, Staged::Nothing) {
-            Staged::Proposal { tags, .. } => {
-                let proposals = &mut group.requests.proposals;
-                let overlaps = proposals.back().is_some_and(|newest| newest.position.index >= first);
-                let positions = (first.0..).map(|index| Position::new(Index(index), last.term));
-                proposals.extend(tags.into_iter().zip(positions).map(|(tag, position)| Appended {
-                    position,
-                    deadline,
-                    tag,
-                }));
-                if overlaps {
-                    proposals.make_contiguous().sort_by_key(|proposal| proposal.position.index);
-                }
+            Staged::Proposal(tags) => {
+                group.requests.proposals.append(
+                    first,
+                    last.term,
+                    tags.into_iter().map(|tag| (deadline, tag)),
+                );
             }
             Staged::Change(tag) => group.changes.appended.push(Appended { position: last, deadline, tag }),
             Staged::Promotion(place) => group.changes.promotion_appended(place),
-            Staged::Received(_) | Staged::Nothing => {}
+            Staged::Nothing => {}
         }
     }
 
     pub(super) fn proposal_refused(&mut self, id: GroupId, reason: Refusal) {
         let error = self.error_of(id, reason);
         match mem::replace(&mut self.staged, Staged::Nothing) {
-            Staged::Proposal { tags, .. } => {
+            Staged::Proposal(tags) => {
                 tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(error)));
             }
             Staged::Change(tag) => self.effects.reconfigured(tag, Err(error)),
             Staged::Promotion(place) => self.promotion_refused(id, place, error),
-            Staged::Received(_) | Staged::Nothing => {}
+            Staged::Nothing => {}
         }
     }
 
@@ -142,7 +140,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let group = known(&mut self.groups, id);
         let Some(read) = group.requests.unconfirmed.remove(&read) else { return };
         let is_independent = |Limbo { first, last }| {
-            self.log.entries(id, first, last, u64::MAX).is_ok_and(|entries| {
+            self.replicas.log().entries(id, first, last, u64::MAX).is_ok_and(|entries| {
                 let mut commands = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
                 !commands.any(|entry| M::conflicts(&entry.payload, &read.query))
             })
@@ -150,12 +148,12 @@ impl<M: StateMachine, T> Engine<M, T> {
         if !limbo.is_none_or(is_independent) {
             return self.effects.reply(read.tag, Err(RequestError::Busy));
         }
-        match group.machine.as_ref().filter(|_| index <= group.applied.index || mutant!(M229)) {
-            Some(machine) => {
-                let value = machine.query(&read.query);
-                self.effects.reply(read.tag, Ok(Response { index: group.applied.index, value }));
-            }
-            None => group.requests.confirmed.push((index, read)),
+        let applied = group.machine.as_ref().map(|_| group.applied.index);
+        if let (Some(read), Some(machine)) =
+            (group.requests.confirmed.wait(index, applied, read), &group.machine)
+        {
+            let value = machine.query(&read.query);
+            self.effects.reply(read.tag, Ok(Response { index: group.applied.index, value }));
         }
     }
 
@@ -168,7 +166,7 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// The refusal that names the current leader.
     pub(super) fn not_leader(&self, id: GroupId) -> RequestError {
-        RequestError::NotLeader(self.node.replica(id).and_then(|replica| replica.role().leader))
+        RequestError::NotLeader(self.replicas.node().replica(id).and_then(|replica| replica.role().leader))
     }
 
     pub(super) fn error_of(&self, id: GroupId, reason: Refusal) -> RequestError {
@@ -200,27 +198,28 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     pub(super) fn expire(&mut self, now: Now, id: GroupId) {
         let not_leader = self.not_leader(id);
-        let group = known(&mut self.groups, id);
+        let Some(group) = self.groups.get_mut(&id) else { return };
         let (applied, failed) = (group.applied, group.failed);
         let is_due = |deadline| failed || deadline <= now.monotonic;
-        let end = |request: &Appended<T>| {
+        let end = |position: Position, deadline| {
             // Terms never fall along the log, so an unapplied entry of an earlier term can never be committed.
-            let is_lost = request.position.index > applied.index && request.position.term < applied.term;
+            let is_lost = position.index > applied.index && position.term < applied.term;
             let timed_out = if mutant!(M232) { not_leader } else { RequestError::Unknown };
-            if is_lost { Some(not_leader) } else { is_due(request.deadline).then_some(timed_out) }
+            if is_lost { Some(not_leader) } else { is_due(deadline).then_some(timed_out) }
         };
         group.end_appended(end, &mut self.effects);
         let Requests { proposals, unconfirmed, confirmed, timer, .. } = &mut group.requests;
         let reads = unconfirmed.extract_if(.., |_, read| is_due(read.deadline)).map(|(_, read)| read);
-        for read in
-            reads.chain(confirmed.extract_if(.., |(_, read)| is_due(read.deadline)).map(|(_, read)| read))
-        {
+        for read in reads.chain(confirmed.take_if(|read| is_due(read.deadline))) {
             self.effects.reply(read.tag, Err(RequestError::Unavailable));
         }
         timer.take_if(|at| *at <= now.monotonic);
-        let reads = unconfirmed.values().chain(confirmed.iter().map(|(_, read)| read));
-        let appended = proposals.iter().chain(&group.changes.appended);
-        let next = reads.map(|read| read.deadline).chain(appended.map(|request| request.deadline)).min();
+        let reads = unconfirmed.values().chain(confirmed.iter());
+        let appended = proposals
+            .iter()
+            .map(|(deadline, _)| *deadline)
+            .chain(group.changes.appended.iter().map(|change| change.deadline));
+        let next = reads.map(|read| read.deadline).chain(appended).min();
         if failed {
             group.changes.abandon(&mut self.effects);
         }
@@ -245,31 +244,28 @@ impl<M: StateMachine, T> Group<M, T> {
     ) {
         let proposals = &mut self.requests.proposals;
         let mut results = results.peekable();
-        while let Some(Appended { position, tag, .. }) =
-            proposals.pop_front_if(|proposal| proposal.position.index <= self.applied.index)
-        {
-            while results.next_if(|(applied, _)| applied.index < position.index).is_some() {}
-            let own = results.next_if(|(applied, _)| {
-                *applied == position || mutant!(M230) && applied.index == position.index
-            });
-            effects.reply(tag, own.map(|(_, value)| Response { index: position.index, value }).ok_or(lost));
+        while let Some(((_, tag), own)) = proposals.pop_decided(self.applied.index, |index| {
+            while results.next_if(|(applied, _)| applied.index < index).is_some() {}
+            results.peek().filter(|(applied, _)| applied.index == index).map(|(applied, _)| applied.term)
+        }) {
+            let response = own.and_then(|index| Some(Response { index, value: results.next()?.1 }));
+            effects.reply(tag, response.ok_or(lost));
         }
     }
 
     /// Ends the proposals and membership changes for which `end` returns an error.
     pub(super) fn end_appended(
         &mut self,
-        end: impl Fn(&Appended<T>) -> Option<RequestError>,
+        end: impl Fn(Position, Instant) -> Option<RequestError>,
         effects: &mut Effects<M, T>,
     ) {
-        for proposal in mem::take(&mut self.requests.proposals) {
-            match end(&proposal) {
-                Some(error) => effects.reply(proposal.tag, Err(error)),
-                None => self.requests.proposals.push_back(proposal),
-            }
-        }
+        self.requests.proposals.retain_map(|position, (deadline, tag)| {
+            let Some(error) = end(position, deadline) else { return Some((deadline, tag)) };
+            effects.reply(tag, Err(error));
+            None
+        });
         for change in mem::take(&mut self.changes.appended) {
-            match end(&change) {
+            match end(change.position, change.deadline) {
                 Some(error) => effects.reconfigured(change.tag, Err(error)),
                 None => self.changes.appended.push(change),
             }
@@ -279,7 +275,7 @@ impl<M: StateMachine, T> Group<M, T> {
     /// Answers the confirmed reads whose index is applied.
     pub(super) fn serve_reads(&mut self, effects: &mut Effects<M, T>) {
         let (Some(machine), applied) = (&self.machine, self.applied.index) else { return };
-        for (_, read) in self.requests.confirmed.extract_if(.., |(index, _)| *index <= applied) {
+        for read in self.requests.confirmed.take_ready(applied) {
             effects.reply(read.tag, Ok(Response { index: applied, value: machine.query(&read.query) }));
         }
     }

@@ -17,7 +17,9 @@ impl<M: StateMachine, T> Engine<M, T> {
     pub fn set_routes(&mut self, id: GroupId, routes: Routes) {
         if let Some(group) = self.groups.get_mut(&id) {
             group.learned_routes = None;
-            self.node.set_routes(id, routes);
+            self.replicas.set_routes(id, routes);
+        } else if let Some((group, _)) = self.registry.starting.get_mut(&id) {
+            group.routes = Some(routes);
         }
     }
 
@@ -30,7 +32,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         if known.contains(&replica) {
             return;
         }
-        let Some(own) = self.node.replica(id) else { return };
+        let Some(own) = self.replicas.node().replica(id) else { return };
         let is_outsider = |other: &ReplicaId| *other != own.id() && !own.configuration().is_member(*other);
         if known.len() >= ROUTES_MAX
             && let Some(oldest) = known.iter().position(is_outsider)
@@ -38,6 +40,6 @@ impl<M: StateMachine, T> Engine<M, T> {
             known.remove(oldest);
         }
         known.push(replica);
-        self.node.set_routes(id, known.iter().map(|&replica| (replica, PeerId(replica.0))).collect());
+        self.replicas.set_routes(id, known.iter().map(|&replica| (replica, PeerId(replica.0))).collect());
     }
 }

@@ -2,13 +2,14 @@
 
 use alloc::{boxed::Box, vec::Vec};
 
-use kotoba_consensus::raft::{GroupId, PeerId, WriteFault};
+use kotoba_consensus::raft::{GroupId, WriteFault};
 use kotoba_storage::wal::{
     Disk, Entry, GroupWrite, LogId, LogReader, ReadDisk, ReadError, ReadPlan, SegmentNumber, WalWriter,
     WriteError, WriteReceipt,
 };
 
 use super::{Completion, Origin, Outcome};
+use crate::replicas::ReadPurpose;
 
 /// A task for the [`LogStore`].
 #[derive(Debug)]
@@ -26,15 +27,6 @@ pub enum LogJob {
     Write(Vec<GroupWrite>),
     /// Read entries that are no longer cached.
     Read(Box<ReadPlan>, ReadPurpose),
-}
-
-/// Why entries are read.
-#[derive(Clone, Copy, Debug)]
-pub enum ReadPurpose {
-    /// They are committed.
-    Apply,
-    /// The first queued message to this peer carries them.
-    Send(PeerId),
 }
 
 /// The result of a [`LogJob`].

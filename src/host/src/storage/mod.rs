@@ -2,6 +2,8 @@
 //!
 //! The engine never has two conflicting tasks outstanding, so the application owes them no order.
 
+mod checkpoints;
+mod directory;
 mod log;
 #[cfg(feature = "disk")]
 mod shared;
@@ -12,15 +14,18 @@ mod stream;
 use alloc::boxed::Box;
 use core::fmt;
 
+pub(crate) use checkpoints::{Checkpoints, RecoveredState};
+pub(crate) use directory::{INCOMPLETE, Listing, Tombstone, replace_file};
 use kotoba_consensus::raft::{BootEpoch, GroupId, PeerId};
 use kotoba_storage::{
     disk::{AppendDisk, MemDisk},
     wal::WriteError,
 };
-pub use log::{LogJob, LogOutcome, LogStore, LogTask, ReadPurpose};
+pub use log::{LogJob, LogOutcome, LogStore, LogTask};
 #[cfg(feature = "disk")]
 pub use shared::SharedStorage;
 pub use snapshot_file::{FileName, FileWriter, SnapshotFile};
+pub(crate) use snapshots::guarded;
 pub use snapshots::{Progress, SnapshotJob, SnapshotOutcome, SnapshotStore, SnapshotTask};
 pub use stream::{SnapshotReader, SnapshotWriter, restore_from_slice, snapshot_to_vec};
 
@@ -105,7 +110,7 @@ impl<M> fmt::Debug for Completion<M> {
 
 /// The host that issued a task, and which start of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Origin(pub(super) PeerId, pub(super) BootEpoch);
+pub struct Origin(pub PeerId, pub BootEpoch);
 
 impl Origin {
     /// A write that reached another host's log would be acknowledged without being stored here.

@@ -1,4 +1,4 @@
-//! The format of snapshot files. `docs/embedding.md` has the byte layout.
+//! The format of snapshot files. `docs/host.md` has the byte layout.
 //!
 //! A file is a sequence of blocks, each followed by a checksum that is seeded with the previous one. So any block can be
 //! verified alone, and the last checksum covers the whole snapshot. It serves as the [`SnapshotId`], by which a receiver
@@ -149,6 +149,22 @@ impl SnapshotFile {
             out.extend_from_slice(&block[..block.len().min(length - out.len())]);
         }
         Ok(out.into())
+    }
+
+    /// Copies the snapshot into the directory of another cluster.
+    pub(crate) fn copy(
+        &self,
+        from: &dyn ReadDisk,
+        to: &mut dyn AppendDisk,
+        name: FileName,
+        cluster: ClusterId,
+    ) -> Result<(), DiskError> {
+        let (mut writer, mut buffer) = (FileWriter::new(name, self.position), Vec::new());
+        while writer.length() < self.bytes {
+            let block = self.read_from(from, writer.length(), &mut buffer)?;
+            writer.write(to, &buffer[block])?;
+        }
+        writer.finish(to, cluster, Some(self.id)).map(drop)
     }
 
     pub(crate) fn verify(&self, disk: &dyn ReadDisk) -> Result<(), DiskError> {

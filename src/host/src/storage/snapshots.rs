@@ -9,12 +9,19 @@ use core::{fmt, ops::Range};
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{BuiltSnapshot, GroupId, PeerId};
-use kotoba_storage::disk::{AppendDisk, DiskError};
+use kotoba_storage::{
+    disk::{AppendDisk, DiskError},
+    wal::RecoveredGroup,
+};
 
 use super::{
-    Completion, FileName, FileWriter, Origin, Outcome, SnapshotFile, SnapshotReader, SnapshotWriter,
+    Checkpoints, Completion, FileName, FileWriter, Origin, Outcome, RecoveredState, SnapshotFile,
+    SnapshotReader, SnapshotWriter, Tombstone, replace_file,
 };
-use crate::{ClusterId, SnapshotError, StateMachine};
+use crate::{
+    ClusterId, ReplicaError, SnapshotError, StateMachine,
+    replicas::{ChunkBatch, TransferId},
+};
 
 /// A task for the [`SnapshotStore`].
 pub struct SnapshotTask<M: StateMachine> {
@@ -40,11 +47,19 @@ pub enum SnapshotJob<M, S> {
     /// Read the chunk of the first queued message to a peer.
     ReadChunk(SnapshotFile, Range<u64>, PeerId),
     /// Append received chunks, and finish the file after the last one.
-    StoreChunks(FileWriter, Vec<Bytes>, BuiltSnapshot),
+    StoreChunks(FileWriter, ChunkBatch),
     /// Replace a machine's state.
     Restore(SnapshotFile, M),
     /// Delete a file, complete or not.
     Remove(FileName),
+    /// Restore the state of a stored group from its files.
+    Recover(Box<RecoveredGroup>, Vec<FileName>, Option<M>),
+    /// Store a tombstone.
+    BeginRemoval(Tombstone),
+    /// Delete a removed group's files.
+    FinishRemoval(Tombstone),
+    /// Write a small file for a layer above the host, which also takes the completion.
+    ReplaceFile(&'static str, Vec<u8>),
 }
 
 /// The result of a [`SnapshotJob`].
@@ -55,11 +70,17 @@ pub enum SnapshotOutcome<M> {
     /// Of `ReadChunk`.
     ChunkRead(SnapshotFile, PeerId, Result<Bytes, DiskError>),
     /// Of `StoreChunks`.
-    ChunksStored(FileName, Result<Progress, DiskError>),
+    ChunksStored(TransferId, FileName, Result<Progress, DiskError>),
     /// Of `Restore`.
     Restored(Result<M, String>),
     /// Of `Remove`.
     Removed(FileName, Result<(), DiskError>),
+    /// Of `Recover`.
+    Recovered(Option<M>, Result<RecoveredState, ReplicaError>),
+    /// Of `BeginRemoval` and `FinishRemoval`.
+    Removal(Result<(), DiskError>),
+    /// Of `ReplaceFile`.
+    FileReplaced(Result<(), DiskError>),
 }
 
 /// How far a received snapshot is stored.
@@ -71,13 +92,23 @@ pub enum Progress {
     Complete(SnapshotFile),
 }
 
+impl Progress {
+    pub(crate) fn length(&self) -> u64 {
+        match self {
+            Self::Partial(writer) => writer.length(),
+            Self::Complete(file) => file.bytes,
+        }
+    }
+}
+
 /// The snapshot files of a host.
 #[derive(Clone, Debug)]
 pub struct SnapshotStore<D> {
     #[doc(hidden)]
     pub disk: D,
     pub(crate) cluster: ClusterId,
-    pub(crate) origin: Origin,
+    #[doc(hidden)]
+    pub origin: Origin,
 }
 
 impl<D: AppendDisk> SnapshotStore<D> {
@@ -94,14 +125,27 @@ impl<D: AppendDisk> SnapshotStore<D> {
             SnapshotJob::ReadChunk(file, range, peer) => {
                 SnapshotOutcome::ChunkRead(file, peer, file.read_range(&self.disk, range))
             }
-            SnapshotJob::StoreChunks(writer, chunks, whole) => {
-                SnapshotOutcome::ChunksStored(writer.file.name, self.store(writer, &chunks, whole))
+            SnapshotJob::StoreChunks(writer, ChunkBatch { transfer, chunks, whole, .. }) => {
+                SnapshotOutcome::ChunksStored(transfer, writer.file.name, self.store(writer, &chunks, whole))
             }
             SnapshotJob::Restore(file, mut machine) => {
                 let restored = guarded(|| SnapshotReader::restore(&self.disk, file, &mut machine));
                 SnapshotOutcome::Restored(restored.map(|()| machine))
             }
             SnapshotJob::Remove(name) => SnapshotOutcome::Removed(name, self.remove(name)),
+            SnapshotJob::Recover(log, files, mut machine) => {
+                let checkpoints =
+                    Checkpoints { disk: &self.disk, cluster: self.cluster, log: &log, files: &files };
+                let state = checkpoints.recover(machine.as_mut());
+                SnapshotOutcome::Recovered(machine, state)
+            }
+            SnapshotJob::BeginRemoval(tombstone) => SnapshotOutcome::Removal(tombstone.begin(&mut self.disk)),
+            SnapshotJob::FinishRemoval(tombstone) => {
+                SnapshotOutcome::Removal(tombstone.finish(&mut self.disk))
+            }
+            SnapshotJob::ReplaceFile(name, bytes) => {
+                SnapshotOutcome::FileReplaced(replace_file(&mut self.disk, name, &bytes))
+            }
         };
         Completion { origin: task.origin, outcome: Box::new(Outcome::Snapshot(task.group, outcome)) }
     }
@@ -126,7 +170,7 @@ impl<D: AppendDisk> SnapshotStore<D> {
 }
 
 /// Runs the application's code. A panic would only end a worker thread and leave the host waiting, so it becomes an error.
-fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
+pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
     #[cfg(feature = "std")]
     let work = || {
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {

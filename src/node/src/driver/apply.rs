@@ -3,24 +3,22 @@
 //! An entry that somebody waits for is applied at once. On a follower nobody does, nearly always: there the
 //! entries of all groups wait a moment and are applied together, which costs much less than one by one.
 
-use std::{
-    mem::{replace, take},
-    time::Duration,
-};
+use std::{mem::take, time::Duration};
 
-use kotoba_consensus::raft::{GroupId, Index, Input};
-use kotoba_rpc::error::ErrorCode;
-use kotoba_storage::wal::GatherError;
+use kotoba_consensus::raft::{GroupId, Index};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::Driver;
 use crate::{
     driver::watcher,
     handle::{RequestError, status::GroupFault},
-    state::applier::{ApplyEvent, Committed, Job, Portion, Reached},
+    state::{
+        applier::{ApplyEvent, Job, Portion, Reached},
+        snapshots::BuildJob,
+    },
 };
 
-/// Payload bytes after which nothing more joins a job for the applier, and of one group's part in it.
+/// Bytes after which nothing more joins a job for the applier.
 const APPLY_BYTES_MAX: u64 = 4 << 20;
 /// How long committed entries that nobody waits for are gathered …
 const GATHERING: Duration = Duration::from_millis(20);
@@ -81,13 +79,6 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// A snapshot takes the place of the state: what it would have been given is not applied any more.
-    pub(super) fn supersede(&mut self, group: GroupId) {
-        if let Some(state) = self.groups.get_mut(&group) {
-            state.committed = state.dispatched;
-        }
-    }
-
     /// Answers once the local state of a group includes `index`.
     pub(super) fn await_applied(
         &mut self,
@@ -104,46 +95,23 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Puts the committed entries of a group beside those that leave for the applier with this turn.
+    /// Stops deferring a group's committed entries.
     pub(super) fn dispatch(&mut self, group: GroupId) {
-        let Some(state) = self.groups.get_mut(&group) else { return };
-        let (mut first, index) = (state.dispatched.next(), state.committed);
-        if first > index {
-            return;
+        if let Some(state) = self.groups.get_mut(&group).filter(|state| state.dispatched < state.committed) {
+            state.dispatched = state.committed;
+            self.replicas.apply_through(group, state.committed);
         }
-        state.dispatched = index;
-        let log = &self.log;
-        let durations = &self.shared.metrics.commits;
-        let mut waiters = state.take_committed(index, |at| log.term_at(group, at), durations);
-        while first <= index {
-            let (entries, last) = match self.log.entries(group, first, index, bound!(APPLY_BYTES_MAX, 2048)) {
-                Ok(entries) => {
-                    let last = entries.last().map(|entry| entry.index);
-                    (Committed::Entries(entries), last)
-                }
-                Err(GatherError::OnDisk(plan)) => {
-                    let last = plan.tail.last().map(|entry| entry.index);
-                    let last = last.or_else(|| plan.reads.last().map(|read| read.position.index));
-                    (Committed::OnDisk(plan), last)
-                }
-                Err(error @ (GatherError::Gone | GatherError::Damaged)) => {
-                    let problem = format!("committed entries {first} to {index} cannot be read: {error}");
-                    let code = ErrorCode::DiskFailed;
-                    return self.on_applied(ApplyEvent::Failed { group, code, problem });
-                }
-            };
-            let last = last.expect("a range with entries gathers at least one");
-            let later = waiters.split_off(waiters.partition_point(|(at, _)| *at <= last));
-            let answered = replace(&mut waiters, later);
-            self.applying_bytes += match &entries {
-                Committed::Entries(entries) => entries.iter().map(|entry| entry.payload.len() as u64).sum(),
-                Committed::OnDisk(_) => APPLY_BYTES_MAX,
-            };
-            self.applying.push(Portion { group, entries, waiters: answered });
-            first = last.next();
-            if self.applying_bytes >= APPLY_BYTES_MAX {
-                self.submit_entries();
-            }
+    }
+
+    /// Adds a group's loaded entries to this turn's job for the applier.
+    pub(super) fn take_entries(&mut self, group: GroupId) {
+        let Some(state) = self.groups.get_mut(&group) else { return };
+        let Some((entries, bytes)) = self.replicas.take_entries(group, usize::MAX) else { return };
+        let waiters = state.take_committed(&entries, &self.shared.metrics.commits);
+        self.applying.push(Portion { group, entries, waiters });
+        self.applying_bytes += bytes;
+        if self.applying_bytes >= APPLY_BYTES_MAX {
+            self.submit_entries();
         }
     }
 
@@ -173,21 +141,21 @@ impl<V: Send + 'static> Driver<V> {
                     }
                     self.shared.learn_timestamp(clock);
                     self.poll_read_tracker(group);
-                    self.log.applied(group, index);
-                    self.step_group(group, Input::Applied(index));
+                    let input = self.replicas.applied(group, index);
+                    self.step_group(group, input);
                 }
                 done.answer();
             }
-            ApplyEvent::Installed { group, token, index, digest, clock } => {
+            ApplyEvent::Installed { group, index, digest, clock } => {
                 self.shared.metrics.snapshots.installed.inc();
                 watcher::applied(group, index, digest);
                 if let Some(state) = self.groups.get_mut(&group) {
                     state.set_applied(index, digest);
                     state.clock = clock;
                     state.hint.set_digest_at(index, digest);
+                    state.abandon_proposals(..=index);
                 }
-                self.step_group(group, Input::Persisted { token, result: Ok(()) });
-                self.step_group(group, Input::Applied(index));
+                self.replicas.restored(group);
             }
             ApplyEvent::Meta(meta) => self.adopt_meta(&meta),
             ApplyEvent::Level(group, level) => {
@@ -195,7 +163,7 @@ impl<V: Send + 'static> Driver<V> {
                     state.level = level;
                 }
             }
-            ApplyEvent::Forgotten(group) => self.forget_snapshots(group),
+            ApplyEvent::Forgotten(group) => self.builder.send(BuildJob::Forget { group }),
             ApplyEvent::Persisted(reached) => self.compact(&reached),
             ApplyEvent::Full(full) => {
                 self.full.store = full;
@@ -211,7 +179,7 @@ impl<V: Send + 'static> Driver<V> {
     /// A replica whose state is of no use must not lead, nor vote for others.
     pub(super) fn take_out(&mut self, group: GroupId, fault: &GroupFault) {
         self.fail(group, fault);
-        self.node.remove_group(group);
-        watcher::set(&self.node);
+        self.replicas.stop(group);
+        watcher::set(self.replicas.node());
     }
 }

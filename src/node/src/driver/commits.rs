@@ -78,7 +78,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Applies the entries that were known to be committed before the restart.
     pub(super) fn replay_committed(&mut self) {
         let has_state = |group: &GroupId| !self.shared.peer.is_witness_of(*group);
-        let commits = self.node.groups().map(|(group, replica)| (group, replica.commit()));
+        let commits = self.replicas.node().groups().map(|(group, replica)| (group, replica.commit()));
         for (group, commit) in commits.filter(|(group, _)| has_state(group)).collect::<Vec<_>>() {
             if let Some(state) = self.groups.get_mut(&group) {
                 state.committed = commit;
@@ -89,7 +89,6 @@ impl<V: Send + 'static> Driver<V> {
             }
             self.dispatch(group);
         }
-        self.submit_entries();
     }
 
     /// Stores the commit points if one has advanced.
@@ -103,7 +102,7 @@ impl<V: Send + 'static> Driver<V> {
             let recorded = recorder.points.get(&group).map_or(Position::ZERO, |point| point.position);
             let committed = if mutant!(M304) { state.committed.next() } else { state.committed };
             if committed > recorded.index
-                && let Some(term) = self.log.term_at(group, committed)
+                && let Some(term) = self.replicas.log().term_at(group, committed)
             {
                 let position = Position::new(committed, term);
                 recorder.points.insert(group, CommitPoint { replica: state.id, position });

@@ -26,12 +26,16 @@ impl<V: Send + 'static> Driver<V> {
         let (now, election) = (Instant::now(), self.settings.replica.election());
         if is_unfit != self.evacuation.is_some() {
             self.evacuation = is_unfit.then_some(Evacuation { attempts: 0, next_attempt: now });
-            self.node.set_hesitation(if is_unfit { election } else { self.settings.replica.hesitation() });
-            watcher::set(&self.node);
+            self.replicas.set_hesitation(if is_unfit {
+                election
+            } else {
+                self.settings.replica.hesitation()
+            });
+            watcher::set(self.replicas.node());
         }
         let due = self.evacuation.as_ref().filter(|evacuation| evacuation.next_attempt <= now);
         let Some(&Evacuation { attempts, .. }) = due else { return };
-        let led = self.node.groups().filter(|(_, replica)| {
+        let led = self.replicas.node().groups().filter(|(_, replica)| {
             replica.role().role == RoleKind::Leader && replica.handing_over_to().is_none()
         });
         let moves: Vec<_> =
@@ -49,7 +53,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A voter on a fit node that could lead now. The first attempt takes the one that other nodes will guess.
     pub(super) fn fit_successor(&self, group: GroupId, attempt: usize) -> Option<ReplicaId> {
-        let (replica, health) = (self.node.replica(group)?, self.shared.health.borrow());
+        let (replica, health) = (self.replicas.node().replica(group)?, self.shared.health.borrow());
         let mut ready: Vec<_> = (self.meta.map.group(group)?.data_voters())
             .filter(|place| health.is_fit(place.peer) && self.peers.is_connected(place.peer))
             .filter(|place| {

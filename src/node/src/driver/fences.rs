@@ -47,7 +47,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn meta_peers(&self, voters: &[ReplicaId]) -> Option<Vec<PeerId>> {
-        voters.iter().map(|voter| self.node.peer_of(GroupId::META, *voter)).collect()
+        voters.iter().map(|voter| self.replicas.node().peer_of(GroupId::META, *voter)).collect()
     }
 
     /// A write that is waiting goes first, so that readers cannot starve it.
@@ -58,7 +58,8 @@ impl<V: Send + 'static> Driver<V> {
 
     fn meta_replica(&self) -> Option<&Replica> {
         let is_in_service = self.groups.get(&GroupId::META)?.fault().is_none();
-        self.node
+        self.replicas
+            .node()
             .replica(GroupId::META)
             .filter(|replica| is_in_service && replica.role().role != RoleKind::Faulted)
     }

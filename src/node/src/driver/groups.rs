@@ -1,9 +1,11 @@
 //! What the driver keeps per group: who waits for what.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{ops::RangeBounds, sync::Arc};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::{Index, Position, ReplicaId, Term};
+use kotoba_consensus::raft::{Index, ReplicaId, Term};
+use kotoba_host::replicas::{AppliedWaiters, ProposalQueue};
+use kotoba_storage::wal::Entry;
 use kotoba_txn::Timestamp;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::{sync::oneshot, time::Instant};
@@ -17,13 +19,13 @@ pub(super) struct GroupState {
     /// This node's replica.
     pub(super) id: ReplicaId,
     pub(super) hint: Arc<GroupHint>,
-    /// Proposals that were appended here and are not committed: one an index, in order.
-    waiting: VecDeque<Proposed>,
+    /// Proposals that were appended here and when, until the applier gets their entries.
+    waiting: ProposalQueue<(Instant, Responder)>,
     /// Requests that wait for the state machine.
-    applied_waiters: Vec<(Index, oneshot::Sender<Result<Index, RequestError>>)>,
+    applied_waiters: AppliedWaiters<oneshot::Sender<Result<Index, RequestError>>>,
     /// Entries up to here are committed.
     pub(super) committed: Index,
-    /// Entries up to here were handed to the applier.
+    /// Entries up to here are no longer deferred.
     pub(super) dispatched: Index,
     /// Entries up to here are applied.
     pub(super) applied: Index,
@@ -37,14 +39,6 @@ pub(super) struct GroupState {
     pub(super) led: Option<Led>,
     /// A higher one that was proposed here: resolves when it is applied, or will not be.
     pub(super) raising: Option<oneshot::Receiver<ProposalResult>>,
-}
-
-/// A proposal that was appended here.
-#[derive(Debug)]
-struct Proposed {
-    position: Position,
-    at: Instant,
-    responder: Responder,
 }
 
 impl GroupState {
@@ -76,8 +70,8 @@ impl GroupState {
         Self {
             id,
             hint,
-            waiting: VecDeque::new(),
-            applied_waiters: Vec::new(),
+            waiting: ProposalQueue::default(),
+            applied_waiters: AppliedWaiters::default(),
             committed: applied,
             dispatched: applied,
             applied,
@@ -94,11 +88,6 @@ impl GroupState {
         self.hint.fault()
     }
 
-    /// Entries handed to the applier and not yet applied.
-    pub(super) fn backlog(&self) -> u64 {
-        self.dispatched.0.saturating_sub(self.applied.0)
-    }
-
     /// Whether somebody waits for what is committed, or soon will.
     pub(super) fn is_awaited(&self) -> bool {
         self.hint.leads() || !self.waiting.is_empty() || !self.applied_waiters.is_empty()
@@ -107,32 +96,25 @@ impl GroupState {
     /// Proposals were appended from `first` on.
     pub(super) fn await_commit(&mut self, first: Index, term: Term, responders: Vec<Responder>) {
         let at = Instant::now();
-        self.waiting.extend((first.0..).zip(responders).map(|(index, responder)| Proposed {
-            position: Position::new(Index(index), term),
-            at,
-            responder,
-        }));
+        self.waiting.append(first, term, responders.into_iter().map(|responder| (at, responder)));
     }
 
-    /// Takes those who wait for entries up to `index`. An entry of another term took the place of
-    /// what they proposed: `term_at` tells. How long each waited goes to `durations`.
+    /// Takes those who proposed these committed entries. How long each waited goes to `durations`.
     pub(super) fn take_committed(
         &mut self,
-        index: Index,
-        term_at: impl Fn(Index) -> Option<Term>,
+        entries: &[Entry],
         durations: &Histogram,
     ) -> Vec<(Index, Responder)> {
         let mut taken = Vec::new();
-        if self.waiting.is_empty() {
-            return taken;
-        }
+        let Some(last) = entries.last().filter(|_| !self.waiting.is_empty()) else { return taken };
+        let term_at = |index: Index| {
+            Some(entries[usize::try_from(index.0.checked_sub(entries[0].index.0)?).ok()?].term)
+        };
         let now = Instant::now();
-        while let Some(Proposed { position, at, responder }) =
-            self.waiting.pop_front_if(|proposed| proposed.position.index <= index)
-        {
-            if term_at(position.index) == Some(position.term) {
+        while let Some(((at, responder), own)) = self.waiting.pop_decided(last.index, term_at) {
+            if let Some(index) = own {
                 durations.observe(now.duration_since(at).as_secs_f64());
-                taken.push((position.index, responder));
+                taken.push((index, responder));
             } else {
                 responder.answer(Err(RequestError::OutcomeUnknown));
             }
@@ -146,14 +128,23 @@ impl GroupState {
         self.level >= FeatureLevel::TRANSACTIONS
     }
 
-    /// This node no longer leads: what was proposed may or may not be committed by another.
-    pub(super) fn leadership_lost(&mut self) {
+    /// This node no longer leads: what was proposed after `index` may or may not be committed by another.
+    pub(super) fn abandon_after(&mut self, index: Index) {
         if let Some(led) = self.led.take() {
             led.end();
         }
-        for Proposed { responder, .. } in self.waiting.drain(..) {
+        self.abandon_proposals(index.next()..);
+    }
+
+    /// Ends the proposals at these indexes with an unknown outcome.
+    pub(super) fn abandon_proposals(&mut self, indexes: impl RangeBounds<Index>) {
+        self.waiting.retain_map(|position, (at, responder)| {
+            if !indexes.contains(&position.index) {
+                return Some((at, responder));
+            }
             responder.answer(Err(RequestError::OutcomeUnknown));
-        }
+            None
+        });
     }
 
     /// Answers once the state includes `index`.
@@ -164,10 +155,8 @@ impl GroupState {
     ) {
         if let Some(fault) = self.fault() {
             let _ = reply.send(Err(RequestError::Faulted(fault.clone())));
-        } else if self.applied >= index {
+        } else if let Some(reply) = self.applied_waiters.wait(index, Some(self.applied), reply) {
             let _ = reply.send(Ok(self.applied));
-        } else {
-            self.applied_waiters.push((index, reply));
         }
     }
 
@@ -179,9 +168,8 @@ impl GroupState {
         self.digest = digest;
         self.hint.set_applied(self.applied);
         let applied = self.applied;
-        let is_over =
-            |(wanted, reply): &mut (Index, oneshot::Sender<_>)| *wanted <= applied || reply.is_closed();
-        for (_, reply) in self.applied_waiters.extract_if(.., is_over) {
+        self.applied_waiters.take_if(oneshot::Sender::is_closed).for_each(drop);
+        for reply in self.applied_waiters.take_ready(applied) {
             // One who no longer waits does not want the answer.
             let _ = reply.send(Ok(applied));
         }
@@ -190,13 +178,8 @@ impl GroupState {
     /// The group stopped: nobody who waits will get what they wait for.
     pub(super) fn fail(&mut self, fault: &GroupFault) {
         self.hint.set_fault(fault.clone());
-        if let Some(led) = self.led.take() {
-            led.end();
-        }
-        for Proposed { responder, .. } in self.waiting.drain(..) {
-            responder.answer(Err(RequestError::OutcomeUnknown));
-        }
-        for (_, reply) in self.applied_waiters.drain(..) {
+        self.abandon_after(Index::ZERO);
+        for reply in self.applied_waiters.take_if(|_| true) {
             let _ = reply.send(Err(RequestError::Faulted(fault.clone())));
         }
     }

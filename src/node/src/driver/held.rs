@@ -5,26 +5,29 @@
 //! One that is known to have begun and is missing from the log was lost with it: it is out of service, for
 //! what it promised is not known any more.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
-    multiraft::Node,
     placement::{MemberStatus, MetaState},
-    raft::{GroupId, Index, PeerId, Replica, ReplicaId, Restored},
+    raft::{GroupId, Index, Now, PeerId, ReplicaId, Restored},
 };
 use kotoba_graph as graph;
+use kotoba_host::{
+    ReplicaError,
+    replicas::{ReplicaSet, StoredReplica, has_no_trace},
+};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
     wal::{
-        GroupWrite, OsDisk, RecoveredGroup, Recovery, WalWriter,
+        Damage, GroupWrite, OsDisk, Recovery, WalWriter,
         commits::{CommitFiles, CommitPoint, CommitPoints},
     },
 };
 use kotoba_txn::Timestamp;
 
-use super::{Clock, HeldGroup, ReplicaSettings, routes_of};
+use super::{HeldGroup, ReplicaSettings, routes_of};
 use crate::{
     driver::watcher,
     handle::status::{GroupFault, name_of},
@@ -83,9 +86,7 @@ impl Held {
 
     /// Whether a replica has no log because it never wrote to it.
     fn begins(&self, recovery: &Recovery, group: GroupId, id: ReplicaId) -> bool {
-        let known = recovery.groups.contains_key(&group) || self.begun.get(&group) == Some(&id);
-        // Where bytes of the log are lost, its records may have been among them.
-        !known && recovery.damage.is_empty()
+        has_no_trace(recovery, group) && self.begun.get(&group) != Some(&id)
     }
 
     /// Reads the stored commit points, and keeps what they prove of the logs of this node's replicas.
@@ -102,13 +103,12 @@ impl Held {
     pub(crate) fn recover<S: GraphStore>(
         &self,
         store: &S,
-        writer: &mut WalWriter<OsDisk>,
-        recovery: &Recovery,
+        (writer, recovery): (&mut WalWriter<OsDisk>, &Recovery),
         commits: &CommitPoints,
         settings: &ReplicaSettings,
-        clock: Clock,
-    ) -> Result<(Node, Vec<HeldGroup>), ClusterError> {
-        let mut node = Node::new();
+        now: Now,
+        replicas: &mut ReplicaSet,
+    ) -> Result<Vec<HeldGroup>, ClusterError> {
         let mut groups = Vec::new();
         let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
         if recovery.groups.is_empty() {
@@ -130,41 +130,33 @@ impl Held {
                 Err(error @ StoreError::Damaged(_)) => Some(error.to_string()),
                 Err(error) => return Err(error.into()),
             };
-            let restored = if let Some(what) = damage {
-                Err(GroupFault::new(ErrorCode::DataDirDamaged, what))
-            } else if self.begins(recovery, group, id) {
-                Ok((Restored::default(), BTreeSet::new()))
-            } else {
-                usable(recovery, writer, group).map(|(recovered, lacking)| {
-                    (Restored { damaged: false, ..recovered.restored(held.applied) }, lacking)
-                })
-            };
-            let replica = restored.and_then(|(restored, lacking)| {
-                let settings = settings.settings(group, id);
-                let recovered = Replica::recover_lacking(settings, restored, lacking, clock.now());
-                recovered.map_err(|error| GroupFault::new(ErrorCode::DataDirDamaged, error.to_string()))
-            });
-            // The log takes no write of a damaged group, and a submission that holds one is refused
-            // whole: the replica must not run beside the sound ones.
-            held.fault = match replica {
-                Ok(mut replica) => {
-                    if let Some(point) = commits.get(&group) {
-                        replica.restore_commit(point.position.index);
-                    }
-                    if let Some(fault) = GroupFault::of_lacking(&replica) {
-                        kotoba_runtime::warn!("{}: {fault}", name_of(group));
-                    }
-                    node.add_group(group, replica, routes_of(&self.meta, group));
+            let (settings, routes) = (settings.settings(group, id), routes_of(&self.meta, group));
+            let damage = damage.or_else(|| match recovery.groups.get(&group) {
+                Some(log) => {
+                    let commit = commits.get(&group).map(|point| point.position.index);
+                    let stored =
+                        StoredReplica { log, repairable: writer.mend(group), applied: held.applied, commit };
+                    replicas
+                        .recover(now, group, settings, stored, routes)
+                        .err()
+                        .map(|error| describe(&error, log.damage))
+                }
+                None if self.begins(recovery, group, id) => {
+                    replicas.begin(now, group, settings, Restored::default(), routes);
                     None
                 }
-                Err(fault) => {
-                    kotoba_runtime::error!("{}", fault.error(group).report());
-                    Some(fault)
-                }
-            };
+                None => Some("the log holds nothing of it any more".to_owned()),
+            });
+            held.fault = damage.map(|what| GroupFault::new(ErrorCode::DataDirDamaged, what));
+            if let Some(fault) = &held.fault {
+                replicas.stop(group);
+                kotoba_runtime::error!("{}", fault.error(group).report());
+            } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_lacking) {
+                kotoba_runtime::warn!("{}: {fault}", name_of(group));
+            }
             groups.push(held);
         }
-        Ok((node, groups))
+        Ok(groups)
     }
 }
 
@@ -184,21 +176,11 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     Ok(())
 }
 
-/// What the log holds of a group, and entries whose bytes are lost: others may have them. None where more is lost.
-fn usable<'a>(
-    recovery: &'a Recovery,
-    writer: &mut WalWriter<OsDisk>,
-    group: GroupId,
-) -> Result<(&'a RecoveredGroup, BTreeSet<Index>), GroupFault> {
-    let damaged = |what: String| GroupFault::new(ErrorCode::DataDirDamaged, what);
-    let recovered = recovery.groups.get(&group);
-    let recovered = recovered.ok_or_else(|| damaged("the log holds nothing of it any more".to_owned()))?;
-    let newest = recovered.configurations.last().map(|entry| &entry.configuration);
-    let is_alone = newest.unwrap_or(&recovered.start.configuration).members().len() == 1;
-    let lacking = writer.mend(group).filter(|lacking| lacking.is_empty() || !is_alone);
-    match (lacking, &recovered.damage) {
-        (Some(lacking), _) => Ok((recovered, lacking)),
-        (None, Some(damage)) => Err(damaged(format!("{damage}, in the log in wal/"))),
-        (None, None) => Err(damaged("the log takes no writes of it".to_owned())),
+/// Why a replica cannot start, without the advice that is meant for embedders.
+fn describe(error: &ReplicaError, damage: Option<Damage>) -> String {
+    match (error, damage) {
+        (ReplicaError::Inconsistent(error), _) => error.to_string(),
+        (_, Some(damage)) => format!("{damage}, in the log in wal/"),
+        (_, None) => "the log takes no writes of it".to_owned(),
     }
 }

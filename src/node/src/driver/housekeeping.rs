@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use kotoba_consensus::raft::{GroupId, Index, Input, ReplicaId};
+use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
+use kotoba_host::replicas::Retention;
 use kotoba_rpc::error::ErrorCode;
 use tokio::time::Instant;
 
@@ -58,11 +59,12 @@ impl<V: Send + 'static> Driver<V> {
     /// One pass over the replicas, for their lag and their counters.
     fn inspect_replicas(&mut self) {
         let (mut previous, mut lost) = (std::mem::take(&mut self.housekeeping.lags), 0);
-        for (group, replica) in self.node.groups() {
+        for (group, replica) in self.replicas.node().groups() {
             let status = replica.status();
             lost += status.counters.acknowledged_lost;
             self.housekeeping.lags.sample(
                 &mut previous,
+                self.now.monotonic,
                 group,
                 Progress::of(&self.meta, group, replica, &status),
             );
@@ -143,10 +145,15 @@ impl<V: Send + 'static> Driver<V> {
         let keep_bytes = if self.log_is_long() || is_scrubbing { 0 } else { self.settings.keep_bytes };
         let most_bytes = if self.log_must_shrink() || is_scrubbing { 0 } else { u64::MAX };
         // Witnesses wait for no state. Left to themselves, quiet ones would keep old segments for ever.
-        let witnesses = self.node.groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
+        let witnesses =
+            self.replicas.node().groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
         for &(group, index) in reached.iter().chain(&witnessed) {
-            self.step_group(group, Input::Compact { index, keep_bytes, most_bytes });
+            if let Some(input) =
+                self.replicas.compact(group, index, Retention { entries: 0, keep_bytes, most_bytes })
+            {
+                self.step_group(group, input);
+            }
         }
     }
 
@@ -156,16 +163,17 @@ impl<V: Send + 'static> Driver<V> {
             .map(|(&group, state)| {
                 let fault = state.fault().cloned();
                 let digest = format!("{:032x}", state.digest);
-                let Some(replica) = self.node.replica(group) else {
+                let Some(replica) = self.replicas.node().replica(group) else {
                     let unknown = || GroupFault::new(ErrorCode::Internal, "the replica does not run");
                     let fault = fault.unwrap_or_else(unknown);
                     return GroupStatus::stopped(group, state.applied, digest, state.level, fault);
                 };
                 let fault = fault.or_else(|| GroupFault::of_lacking(replica));
                 let status = replica.status();
-                let leader = status.role.leader.and_then(|leader| self.node.peer_of(group, leader));
+                let leader =
+                    status.role.leader.and_then(|leader| self.replicas.node().peer_of(group, leader));
                 let lag = |(follower, matched): (ReplicaId, Index)| {
-                    let node = self.node.peer_of(group, follower)?;
+                    let node = self.replicas.node().peer_of(group, follower)?;
                     Some((node, status.last.index.0.saturating_sub(matched.0)))
                 };
                 let progress = Progress::of(&self.meta, group, replica, &status);
@@ -184,7 +192,7 @@ impl<V: Send + 'static> Driver<V> {
                     },
                     elections: status.counters.campaigns,
                     follower_lags: replica.followers().filter_map(lag).collect(),
-                    replication_lag: self.housekeeping.lags.lag(group, progress),
+                    replication_lag: self.housekeeping.lags.lag(self.now.monotonic, group, progress),
                     digest,
                     level: state.level,
                     fault,

@@ -61,7 +61,10 @@ impl<V: Send + 'static> Driver<V> {
             |peer: &PeerId| self.peers.is_connected(*peer) && self.shared.health.borrow().is_fit(*peer);
         let connected: Vec<PeerId> = peers.filter(is_fit).collect();
         let leads = |group: &GroupId| {
-            self.node.replica(*group).is_some_and(|replica| replica.role().role == RoleKind::Leader)
+            self.replicas
+                .node()
+                .replica(*group)
+                .is_some_and(|replica| replica.role().role == RoleKind::Leader)
         };
         let led: Vec<GroupId> = self.groups.keys().copied().filter(leads).collect();
         self.leaderships.look(now, &connected, &led);
@@ -74,7 +77,11 @@ impl<V: Send + 'static> Driver<V> {
         if let Some((group, to)) = found {
             kotoba_runtime::info!(%group, %to, "handing leadership over to the one who should have it");
             self.step_group(group, Input::TransferLeadership(Some(to)));
-            let begins = self.node.replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
+            let begins = self
+                .replicas
+                .node()
+                .replica(group)
+                .is_some_and(|replica| replica.handing_over_to().is_some());
             if !begins {
                 self.leaderships.pause = Some(now + quiet);
             }
@@ -110,7 +117,7 @@ impl<V: Send + 'static> Driver<V> {
         if first.peer == self.shared.peer {
             return None;
         }
-        let replica = self.node.replica(group)?;
+        let replica = self.replicas.node().replica(group)?;
         let ready = replica.has_caught_up(first.replica)
             && replica.handing_over_to().is_none()
             && self.leaderships.is_quiet(now, quiet, group, first.peer);

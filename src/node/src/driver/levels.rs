@@ -15,7 +15,8 @@ impl<V: Send + 'static> Driver<V> {
         let level = self.shared.level();
         let mut below = Vec::new();
         for (&group, state) in self.groups.iter_mut() {
-            let leads = self.node.replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
+            let leads =
+                self.replicas.node().replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
             if group == GroupId::META || !leads || state.level >= level {
                 continue;
             }

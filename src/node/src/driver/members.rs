@@ -143,13 +143,12 @@ impl<V: Send + 'static> Driver<V> {
         for &group in groups {
             let Some(change) = self.next_change(group) else { continue };
             kotoba_runtime::debug!(%group, ?change, "changing members");
-            let payload = self.payloads.reserve();
-            self.step_group(group, Input::Reconfigure { change, payload });
+            self.step_group(group, Input::Reconfigure { change, payload: kotoba_host::replicas::STAGED });
         }
     }
 
     fn next_change(&self, group: GroupId) -> Option<ConfigurationChange> {
-        let replica = self.node.replica(group)?;
+        let replica = self.replicas.node().replica(group)?;
         let descriptor = self.meta.map.group(group)?;
         if replica.role().role != RoleKind::Leader || descriptor.is_made_of(replica.configuration()) {
             return None;
@@ -158,7 +157,7 @@ impl<V: Send + 'static> Driver<V> {
         if !status.configuration_committed {
             return None;
         }
-        let answers = |member| match self.node.peer_of(group, member) {
+        let answers = |member| match self.replicas.node().peer_of(group, member) {
             Some(peer) => peer == self.shared.peer || self.peers.is_connected(peer),
             None => false,
         };
@@ -188,7 +187,7 @@ impl<V: Send + 'static> Driver<V> {
 
     fn members_to_report(&self) -> Vec<GroupMembers> {
         let report = |group: &GroupId| {
-            let status = self.node.replica(*group)?.status();
+            let status = self.replicas.node().replica(*group)?.status();
             let leads = status.role.role == RoleKind::Leader && status.configuration_committed;
             let desired =
                 self.meta.desired(*group).filter(|desired| leads && *desired == status.configuration)?;
@@ -200,9 +199,9 @@ impl<V: Send + 'static> Driver<V> {
     /// The node that leads the meta group. Where this one has no replica of it that knows: one that should
     /// have, another at each attempt.
     fn meta_leader(&self, attempt: u32) -> Option<PeerId> {
-        let known = self.node.replica(GroupId::META).and_then(|replica| replica.role().leader);
+        let known = self.replicas.node().replica(GroupId::META).and_then(|replica| replica.role().leader);
         if let Some(leader) = known {
-            return self.node.peer_of(GroupId::META, leader);
+            return self.replicas.node().peer_of(GroupId::META, leader);
         }
         let places = &self.meta.map.group(GroupId::META)?.replicas;
         places.get(attempt as usize % places.len()).map(|place| place.peer)
@@ -220,7 +219,8 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Where this node leads the meta group: proposes what should move next.
     fn plan_moves(&mut self) {
-        let leads = self.node.replica(GroupId::META).is_some_and(|it| it.role().role == RoleKind::Leader);
+        let leads =
+            self.replicas.node().replica(GroupId::META).is_some_and(|it| it.role().role == RoleKind::Leader);
         if !leads || !self.moves.unplanned {
             return;
         }

@@ -4,11 +4,12 @@
 //! core one input at a time, and carries out what the core wants: writes to the log writer,
 //! messages to the peer streams, committed entries to the applier. Batching falls out of draining:
 //! all proposals that wait for a group become one, and all writes of all groups become one batch
-//! with one flush. Nothing here decides about safety.
+//! with one flush. The [`ReplicaSet`] decides what may follow what; the driver only schedules its directives.
 
 mod apply;
 mod clock;
 mod commits;
+mod directives;
 mod disk;
 mod evacuation;
 mod fences;
@@ -21,7 +22,6 @@ mod leaderships;
 mod levels;
 mod members;
 mod outputs;
-mod payloads;
 mod read_admission;
 mod replicas;
 mod requests;
@@ -33,7 +33,7 @@ mod unary;
 pub mod watcher;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -45,16 +45,16 @@ pub(crate) use clock::Clock;
 pub(crate) use commits::CommitRecorder;
 use groups::GroupState;
 use intake::{Intake, Turn};
-use kotoba_base::{hashed::HashMap, level::FeatureLevel};
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    multiraft::{Node, NodeInput},
+    multiraft::NodeInput,
     placement::{MetaState, balance::preferred_leaders},
-    raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId, SnapshotMeta, WriteToken},
+    raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId},
 };
+use kotoba_host::replicas::ReplicaSet;
 use kotoba_rpc::error::ErrorCode;
-use kotoba_storage::wal::{DiskError, GroupWrite, LogIndex, WalEvent, WalHandle};
+use kotoba_storage::wal::{DiskError, WalEvent, WalHandle};
 use kotoba_txn::{Timestamp, WriteScope};
-use payloads::Payloads;
 pub(crate) use replicas::routes_of;
 use requests::Proposals;
 pub(crate) use settings::ReplicaSettings;
@@ -88,16 +88,13 @@ pub(crate) enum Event {
     Snapshot(SnapshotEvent),
     /// A thread of the node panicked.
     ThreadDied(&'static str),
-    /// Entries could not be read back for a message.
-    GatherFailed { group: GroupId, to: kotoba_consensus::raft::ReplicaId, index: Index },
 }
 
 /// What a driver is made of.
 pub(crate) struct Parts<V> {
-    pub(crate) node: Node,
+    pub(crate) replicas: ReplicaSet,
     pub(crate) clock: Clock,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) log: LogIndex,
     pub(crate) wal: WalHandle<u64>,
     pub(crate) commits: CommitRecorder,
     pub(crate) applier: Worker<Job<V>>,
@@ -107,7 +104,6 @@ pub(crate) struct Parts<V> {
     pub(crate) room: Arc<DiskSpaceMonitor>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::UnboundedReceiver<Event>,
-    pub(crate) event_sender: mpsc::UnboundedSender<Event>,
     pub(crate) settings: DriverSettings,
     pub(crate) groups: Vec<HeldGroup>,
 }
@@ -145,32 +141,27 @@ pub(crate) struct DriverSettings {
 
 /// Owns the pure state of a node.
 pub(crate) struct Driver<V> {
-    node: Node,
+    replicas: ReplicaSet,
     clock: Clock,
     /// The time of this turn, taken after all that it handles has arrived: leases rest on that.
     now: Now,
     shared: Arc<Shared>,
-    log: LogIndex,
     wal: WalHandle<u64>,
     commits: CommitRecorder,
     applier: Worker<Job<V>>,
     snapshots: Worker<SnapshotJob>,
     builder: Worker<BuildJob<V>>,
     peers: Peers,
-    event_sender: mpsc::UnboundedSender<Event>,
     settings: DriverSettings,
     room: Arc<DiskSpaceMonitor>,
     full: disk::Full,
     groups: GroupMap<GroupState>,
-    /// Groups whose last replica here is still being forgotten.
-    ending: BTreeSet<GroupId>,
     /// Replicas that are still to begin here, and may have lived here before without this node remembering it.
     forgotten: BTreeMap<GroupId, ReplicaId>,
     deferred_applies: apply::DeferredApplies,
     /// Committed entries of this turn, submitted together at its end.
     applying: Vec<Portion>,
     applying_bytes: u64,
-    payloads: Payloads,
     proposals: Proposals,
     unary: Unary,
     transfers: Transfers,
@@ -180,34 +171,10 @@ pub(crate) struct Driver<V> {
     next_read: u64,
     /// A committed entry of the meta group, which the replica here may not know of yet.
     barrier: Index,
-    /// Writes of this turn, submitted together at its end.
-    writes: Vec<GroupWrite>,
-    submitting: Vec<Submitted>,
-    /// What each submission holds, in order.
-    submitted: HashMap<u64, Vec<Submitted>>,
-    next_submission: u64,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
     moves: members::Moves,
     stopping: Option<tokio::sync::oneshot::Sender<()>>,
-}
-
-/// One plan of a submission.
-#[derive(Debug)]
-struct Submitted {
-    group: GroupId,
-    then: Then,
-}
-
-/// What follows when it is durable.
-#[derive(Debug)]
-enum Then {
-    /// The core is told.
-    Report(WriteToken),
-    /// A received snapshot is put in the place of the state.
-    Install(WriteToken, SnapshotMeta),
-    /// The replica has ended: its state is forgotten.
-    ForgetState,
 }
 
 impl<V: Send + 'static> Driver<V> {
@@ -221,28 +188,24 @@ impl<V: Send + 'static> Driver<V> {
         groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
         let driver = Self {
-            node: parts.node,
+            replicas: parts.replicas,
             clock: parts.clock,
             now: parts.clock.now(),
             shared: parts.shared,
-            log: parts.log,
             wal: parts.wal,
             commits: parts.commits,
             applier: parts.applier,
             snapshots: parts.snapshots,
             builder: parts.builder,
             peers: parts.peers,
-            event_sender: parts.event_sender,
             settings: parts.settings,
             room: parts.room,
             full: disk::Full::default(),
             groups,
-            ending: BTreeSet::new(),
             forgotten: BTreeMap::new(),
             deferred_applies: apply::DeferredApplies::default(),
             applying: Vec::new(),
             applying_bytes: 0,
-            payloads: Payloads::default(),
             proposals: Proposals::default(),
             unary: Unary::default(),
             transfers: Transfers::default(),
@@ -251,10 +214,6 @@ impl<V: Send + 'static> Driver<V> {
             reads: BTreeMap::new(),
             next_read: 0,
             barrier: Index::ZERO,
-            writes: Vec::new(),
-            submitting: Vec::new(),
-            submitted: HashMap::default(),
-            next_submission: 0,
             meta,
             housekeeping: housekeeping::Schedule::default(),
             moves,
@@ -269,17 +228,18 @@ impl<V: Send + 'static> Driver<V> {
         commands: mpsc::Receiver<Command>,
         events: mpsc::UnboundedReceiver<Event>,
     ) {
-        watcher::set(&self.node);
+        watcher::set(self.replicas.node());
         self.replay_committed();
         self.first_campaigns();
+        self.end_turn();
         let mut intake = Intake::new(commands, events, HOUSEKEEPING);
         loop {
-            let deadline = self.node.deadline().map(|at| self.clock.at(at));
+            let deadline = self.replicas.node().deadline().map(|at| self.clock.at(at));
             let deadline = deadline.into_iter().chain(self.deferred_applies.due).min();
             let turn = intake.next_turn(deadline).await;
             self.now = self.clock.now();
-            if self.node.excuse_lateness(self.now) {
-                watcher::set(&self.node);
+            if self.replicas.excuse_lateness(self.now) {
+                watcher::set(self.replicas.node());
                 kotoba_runtime::info!(
                     "this node stood still: it listens for an election time-out before it misses anybody"
                 );
@@ -291,18 +251,19 @@ impl<V: Send + 'static> Driver<V> {
             }
             for event in intake.happened.drain(..) {
                 self.on_event(event);
+                self.follow_directives();
             }
             for command in intake.arrived.drain(..) {
                 self.on_command(command);
+                self.follow_directives();
             }
             self.look_after_moves();
             self.propose_gathered();
             self.apply_gathered();
-            if self.node.deadline().is_some_and(|at| at <= self.now.monotonic) {
+            if self.replicas.node().deadline().is_some_and(|at| at <= self.now.monotonic) {
                 self.step(NodeInput::Tick);
             }
-            self.submit_writes();
-            self.submit_entries();
+            self.end_turn();
             if let Some(done) = self.stopping.take() {
                 self.stop(intake.events, done).await;
                 return;
@@ -322,29 +283,37 @@ impl<V: Send + 'static> Driver<V> {
                     |replica: &kotoba_consensus::raft::Replica| replica.status().last.index <= Index(1);
                 let alone =
                     |replica: &kotoba_consensus::raft::Replica| replica.configuration().voters.len() == 1;
-                self.node.replica(*group).is_some_and(|replica| genesis(replica) || alone(replica))
+                self.replicas.node().replica(*group).is_some_and(|replica| genesis(replica) || alone(replica))
             })
             .collect();
         for group in first {
             self.step_group(group, Input::Campaign);
         }
-        self.submit_writes();
+    }
+
+    /// Hands what the turn has gathered to the other threads.
+    fn end_turn(&mut self) {
+        self.follow_directives();
+        while !self.replicas.queued_writes().is_empty() {
+            self.submit();
+            self.follow_directives();
+        }
+        self.submit_entries();
     }
 
     /// Hands one input to the core and carries out what follows. Where an invariant of a group
     /// does not hold, that group is taken out and the others go on.
     fn step(&mut self, input: NodeInput) {
         let now = self.now;
-        watcher::given(now, &input, &self.node);
-        let node = &mut self.node;
-        if catch_unwind(AssertUnwindSafe(|| node.handle(now, input))).is_err() {
+        watcher::given(now, &input, self.replicas.node());
+        if catch_unwind(AssertUnwindSafe(|| self.replicas.handle(now, input))).is_err() {
             self.quarantine();
         }
-        while let Some(output) = self.node.poll_output() {
-            watcher::wants(&output, &self.node, &self.log);
+        while let Some(output) = self.replicas.next_output() {
+            watcher::wants(&output, self.replicas.node(), self.replicas.log());
             self.carry_out(output);
         }
-        watcher::done(&self.node);
+        watcher::done(self.replicas.node());
     }
 
     fn step_group(&mut self, group: GroupId, input: Input) {
@@ -352,8 +321,8 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn quarantine(&mut self) {
-        let Some(group) = self.node.quarantine_stepping() else { return };
-        watcher::set(&self.node);
+        let Some(group) = self.replicas.quarantine() else { return };
+        watcher::set(self.replicas.node());
         let what =
             "an invariant of the consensus core does not hold, the panic message in the log says which";
         self.fail(group, &GroupFault::new(ErrorCode::Quarantined, what));
@@ -386,9 +355,6 @@ impl<V: Send + 'static> Driver<V> {
             Event::Apply(event) => self.on_applied(event),
             Event::Snapshot(event) => self.on_snapshot_event(event),
             Event::ThreadDied(thread) => self.on_thread_died(thread),
-            Event::GatherFailed { group, to, index } => {
-                self.step_group(group, Input::GatherFailed { to, index });
-            }
         }
     }
 
@@ -399,9 +365,9 @@ impl<V: Send + 'static> Driver<V> {
         let groups: Vec<GroupId> = self.groups.keys().copied().collect();
         for group in groups {
             self.fail(group, &fault);
-            self.node.remove_group(group);
+            self.replicas.stop(group);
         }
-        watcher::set(&self.node);
+        watcher::set(self.replicas.node());
     }
 
     fn on_command(&mut self, command: Command) {
@@ -453,7 +419,7 @@ impl<V: Send + 'static> Driver<V> {
         done: tokio::sync::oneshot::Sender<()>,
     ) {
         for (_, state) in self.groups.iter_mut() {
-            state.leadership_lost();
+            state.abandon_after(Index::ZERO);
         }
         self.room.give_up();
         self.applier.send(Job::Stop);

@@ -51,7 +51,7 @@ impl<V: Send + 'static> Driver<V> {
         if group == GroupId::META {
             return;
         }
-        let Some(inherited) = self.node.replica(group).map(|replica| replica.last().index) else {
+        let Some(inherited) = self.replicas.node().replica(group).map(|replica| replica.last().index) else {
             return;
         };
         let Some(state) = self.groups.get_mut(&group) else { return };
@@ -126,7 +126,7 @@ impl<V: Send + 'static> Driver<V> {
         timestamp: Timestamp,
         window: Option<LeaderWindow>,
     ) -> Option<Admission> {
-        let replica = self.node.replica(group)?;
+        let replica = self.replicas.node().replica(group)?;
         let state = self.groups.get_mut(&group);
         let state = state.filter(|state| state.fault().is_none() && state.has_clock())?;
         let (read_tracker, last) = (&mut state.led.as_mut()?.read_tracker, replica.last().index);
@@ -161,7 +161,9 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn admit_confirmed(&mut self, group: GroupId, timestamp: Timestamp, reader: Entry) {
-        let Some(last) = self.node.replica(group).map(|replica| replica.last().index) else { return };
+        let Some(last) = self.replicas.node().replica(group).map(|replica| replica.last().index) else {
+            return;
+        };
         let admits = self.led(group).map(|led| {
             led.read_tracker.admit(timestamp);
             (led.term, timestamp)
@@ -185,7 +187,7 @@ impl<V: Send + 'static> Driver<V> {
         let mut partitions =
             self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
         let leads_all = partitions.all(|group| {
-            self.node.replica(group).is_some_and(is_only_voter)
+            self.replicas.node().replica(group).is_some_and(is_only_voter)
                 && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
         });
         let read_tracker =

@@ -1,9 +1,5 @@
 //! Which replicas live on this node: they begin when the map says so, and end when their group has let go
 //! of them.
-//!
-//! A replica ends in an order: out of the core, so that it promises nothing more; out of the log, durably;
-//! then its state goes, then its snapshots. Before all that is done no other replica of the same group
-//! begins here: nothing that the old one had under way can be taken for the new one's.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,17 +7,12 @@ use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     multiraft::Routes,
     placement::{MemberStatus, MetaState},
-    raft::{GroupId, Replica, ReplicaId, Restored},
+    raft::{GroupId, ReplicaId, Restored},
 };
 use kotoba_rpc::error::ErrorCode;
-use kotoba_storage::wal::GroupWrite;
 
-use super::{Driver, Submitted, Then, groups::GroupState};
-use crate::{
-    driver::watcher,
-    handle::status::GroupFault,
-    state::{applier::Job, snapshots::BuildJob},
-};
+use super::{Driver, groups::GroupState};
+use crate::{driver::watcher, handle::status::GroupFault};
 
 impl<V: Send + 'static> Driver<V> {
     /// The meta group's state changed: adopt its routes, and begin and end the replicas that it says.
@@ -30,7 +21,7 @@ impl<V: Send + 'static> Driver<V> {
         self.moves.follow(meta);
         self.peers.set_members_of(meta, self.shared.level());
         for descriptor in &meta.map.groups {
-            self.node.set_routes(descriptor.group, routes_of(meta, descriptor.group));
+            self.replicas.set_routes(descriptor.group, routes_of(meta, descriptor.group));
         }
         let own = self.shared.peer;
         let counts = meta.members.get(&own).is_some_and(|member| member.status == MemberStatus::Active);
@@ -41,7 +32,7 @@ impl<V: Send + 'static> Driver<V> {
             gone.into_iter().for_each(|group| self.end_replica(group));
             living.into_iter().for_each(|(group, id)| self.begin_replica(group, id));
         }
-        watcher::set(&self.node);
+        watcher::set(self.replicas.node());
         self.find_leaders();
     }
 
@@ -58,8 +49,8 @@ impl<V: Send + 'static> Driver<V> {
     /// A group may have followed a new leader before this node heard where that one lives.
     fn find_leaders(&mut self) {
         let unknown = |(group, state): (&GroupId, &GroupState)| {
-            let report = self.node.replica(*group)?.role();
-            let leader = self.node.peer_of(*group, report.leader?)?;
+            let report = self.replicas.node().replica(*group)?.role();
+            let leader = self.replicas.node().peer_of(*group, report.leader?)?;
             (state.hint.leader() != Some(leader)).then_some((*group, report))
         };
         let found: Vec<_> = self.groups.iter().filter_map(unknown).collect();
@@ -68,7 +59,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A new replica knows nothing, its own members included, and is sent everything.
     fn begin_replica(&mut self, group: GroupId, id: ReplicaId) {
-        if self.groups.contains_key(&group) || self.ending.contains(&group) {
+        if self.groups.contains_key(&group) || self.replicas.is_removing(group) {
             return;
         }
         if self.forgotten.remove(&group) == Some(id) && !mutant!(M278) {
@@ -77,14 +68,9 @@ impl<V: Send + 'static> Driver<V> {
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));
         }
         let settings = self.settings.replica.settings(group, id);
-        match Replica::recover(settings, Restored::default(), self.now) {
-            Ok(replica) => {
-                kotoba_runtime::info!(%group, replica = %id, "a new replica begins");
-                self.node.add_group(group, replica, routes_of(&self.meta, group));
-                self.hold(group, id);
-            }
-            Err(error) => kotoba_runtime::error!(%group, "a new replica cannot begin: {error}"),
-        }
+        kotoba_runtime::info!(%group, replica = %id, "a new replica begins");
+        self.replicas.begin(self.now, group, settings, Restored::default(), routes_of(&self.meta, group));
+        self.hold(group, id);
     }
 
     fn hold(&mut self, group: GroupId, id: ReplicaId) {
@@ -102,33 +88,19 @@ impl<V: Send + 'static> Driver<V> {
         self.refuse_reads(group, &moved);
         self.refuse_transfer(group, &moved);
         self.shared.hints.write().expect("no holder of this lock panics").remove(&group);
-        self.node.remove_group(group);
-        self.ending.insert(group);
-        let write = GroupWrite { remove: true, ..GroupWrite::of(group) };
-        self.log.submitted(&write);
-        watcher::wrote(&write, &self.log);
-        self.writes.push(write);
-        self.submitting.push(Submitted { group, then: Then::ForgetState });
+        let queued = self.replicas.queued_writes().len();
+        self.replicas.remove(group);
+        self.show_writes(queued);
         self.shared.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// The log holds nothing of an ended replica any more.
-    pub(super) fn forget_state(&mut self, group: GroupId) {
-        self.applier.send(Job::Forget { group });
-    }
-
-    /// The store does not either.
-    pub(super) fn forget_snapshots(&mut self, group: GroupId) {
-        self.builder.send(BuildJob::Forget { group });
-    }
-
-    /// Nothing is left of it: another one may begin.
+    /// Nothing is left of an ended replica: another one may begin.
     pub(super) fn on_forgotten(&mut self, group: GroupId) {
-        self.ending.remove(&group);
+        self.replicas.deleted(group);
         let wanted = self.meta.map.group(group).and_then(|group| group.living_at(self.shared.peer));
         if let Some(id) = wanted {
             self.begin_replica(group, id);
-            watcher::set(&self.node);
+            watcher::set(self.replicas.node());
         }
     }
 }

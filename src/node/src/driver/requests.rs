@@ -9,17 +9,16 @@ use kotoba_base::{
 };
 use kotoba_consensus::{
     multiraft::NodeInput,
-    raft::{
-        Body, BusyReason, GroupId, Index, Input, PayloadId, PeerId, Position, Proposal, ReadId, ReadMode,
-        Refusal, Term,
-    },
+    raft::{BusyReason, GroupId, Index, Input, Message, PeerId, Position, ReadId, ReadMode, Refusal, Term},
 };
 use kotoba_graph::transaction::{advance_bytes, with_advance};
+use kotoba_host::replicas::Rejection;
 use kotoba_rpc::wire::{InboundFrame, InboundPayload};
+use kotoba_storage::wal::Payload;
 use kotoba_txn::{ReadTracker, Timestamp, WriteScope};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Driver, groups::GroupState, payloads::Payload};
+use super::{Driver, groups::GroupState};
 use crate::handle::{ReadUntil, RequestError, Responder, status::GroupFault};
 
 /// Proposals between a client and the log.
@@ -31,15 +30,8 @@ pub(super) struct Proposals {
     proposed: Option<Proposed>,
 }
 
-impl Proposals {
-    fn take(&mut self, payload: PayloadId) -> Option<Proposed> {
-        self.proposed.take_if(|proposed| proposed.payload == payload)
-    }
-}
-
 #[derive(Debug)]
 struct Proposed {
-    payload: PayloadId,
     responders: Vec<Responder>,
     /// The timestamp that the entry advances the clock to.
     timestamp: Option<Timestamp>,
@@ -95,7 +87,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(fault) = state.fault() {
             return responder.answer(Err(RequestError::Faulted(fault.clone())));
         }
-        if state.backlog() > BACKLOG_MAX {
+        if self.replicas.backlog(group) > BACKLOG_MAX {
             let busy = RequestError::Refused(Refusal::Busy(BusyReason::UncommittedBytes));
             return responder.answer(Err(busy));
         }
@@ -178,22 +170,19 @@ impl<V: Send + 'static> Driver<V> {
 
     /// `timestamp` is what the first entry raises the clock to.
     fn propose(&mut self, group: GroupId, gathered: Gathered, timestamp: Option<Timestamp>) {
-        let count = u32::try_from(gathered.entries.len()).expect("bounded by one message");
-        let bytes = gathered.bytes;
-        let payload = self.payloads.keep(Payload::Proposal(gathered.entries));
-        self.proposals.proposed = Some(Proposed { payload, responders: gathered.responders, timestamp });
-        self.step_group(group, Input::Propose(Proposal { count, bytes, payload }));
-        self.payloads.forget(payload);
+        let input = self.replicas.propose(gathered.entries);
+        self.proposals.proposed = Some(Proposed { responders: gathered.responders, timestamp });
+        self.step_group(group, input);
         // A group that was quarantined by this very step answers nobody.
-        let left = self.proposals.take(payload);
+        let left = self.proposals.proposed.take();
         for responder in left.into_iter().flat_map(|proposed| proposed.responders) {
             responder.answer(Err(RequestError::OutcomeUnknown));
         }
     }
 
     /// The core appended a proposal.
-    pub(super) fn on_proposed(&mut self, group: GroupId, payload: PayloadId, first: Index, last: Position) {
-        let Some(Proposed { responders, timestamp, .. }) = self.proposals.take(payload) else { return };
+    pub(super) fn on_proposed(&mut self, group: GroupId, first: Index, last: Position) {
+        let Some(Proposed { responders, timestamp }) = self.proposals.proposed.take() else { return };
         self.shared.metrics.proposals.inc_by(responders.len() as u64);
         if let Some(state) = self.groups.get_mut(&group) {
             if let (Some(timestamp), Some(led)) = (timestamp, &mut state.led) {
@@ -204,11 +193,11 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// The core refused a proposal.
-    pub(super) fn on_proposal_refused(&mut self, group: GroupId, payload: PayloadId, reason: Refusal) {
+    pub(super) fn on_proposal_refused(&mut self, group: GroupId, reason: Refusal) {
         if let Refusal::Reconfiguration(why) = reason {
             self.moves.refused(group, why);
         }
-        let Some(Proposed { responders, .. }) = self.proposals.take(payload) else { return };
+        let Some(Proposed { responders, .. }) = self.proposals.proposed.take() else { return };
         self.shared.metrics.proposals_refused.inc_by(responders.len() as u64);
         for responder in responders {
             responder.answer(Err(RequestError::Refused(reason)));
@@ -273,31 +262,36 @@ impl<V: Send + 'static> Driver<V> {
     /// Messages from a peer.
     pub(super) fn on_frame(&mut self, peer: PeerId, frame: InboundFrame) {
         for inbound in frame.messages {
-            let (group, from) = (inbound.message.group, inbound.message.message.from);
-            if !self.node.may_speak_for(peer, group, from) {
-                kotoba_runtime::warn!(%group, peer = peer.0, "a message of replica {from} came from a node that it is not on");
-                continue;
-            }
-            let payload = match (inbound.payload, &inbound.message.message.body) {
-                (InboundPayload::Entries(entries), Body::Append(append)) => {
-                    let payloads = entries.iter().map(|entry| &entry.payload);
-                    if append.gives_back() && !self.log.fits(group, &append.entries, payloads) {
-                        kotoba_runtime::warn!(%group, peer = peer.0, "entries given back by replica {from} are not those that were lost");
-                        continue;
-                    }
-                    Some(Payload::Entries { first: append.entries.first, entries })
+            let payload = match inbound.payload {
+                InboundPayload::Entries(entries) => {
+                    Payload::Entries(entries.into_iter().map(|entry| (entry.kind, entry.payload)).collect())
                 }
-                (InboundPayload::Chunk(bytes), _) => Some(Payload::Chunk(bytes)),
-                (InboundPayload::None | InboundPayload::Entries(_), _) => None,
+                InboundPayload::Chunk(bytes) => Payload::Chunk(bytes),
+                InboundPayload::None => Payload::None,
             };
-            let payload = payload.map(|payload| self.payloads.keep(payload));
-            self.step_group(group, Input::Message { message: inbound.message.message, payload });
-            if let Some(id) = payload {
-                self.payloads.forget(id);
-            }
+            self.on_message(Some(peer), inbound.message.group, inbound.message.message, payload);
         }
         if let Some(pulse) = frame.pulse {
             self.step(NodeInput::Pulse { peer, pulse });
+        }
+    }
+
+    pub(super) fn on_message(
+        &mut self,
+        sender: Option<PeerId>,
+        group: GroupId,
+        message: Message,
+        payload: Payload,
+    ) {
+        let (peer, from) = (sender.map(|peer| peer.0), message.from);
+        match self.replicas.receive(sender, group, message, payload) {
+            Ok(input) => self.step_group(group, input),
+            Err(Rejection::WrongSender) => {
+                kotoba_runtime::warn!(%group, peer, "a message of replica {from} came from a node that it is not on");
+            }
+            Err(Rejection::WrongRepair) => {
+                kotoba_runtime::warn!(%group, peer, "entries given back by replica {from} are not those that were lost");
+            }
         }
     }
 }

@@ -29,6 +29,6 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     fn applied_indexes(&self) -> Vec<(GroupId, Index)> {
-        self.node.groups().map(|(group, replica)| (group, replica.status().applied)).collect()
+        self.replicas.node().groups().map(|(group, replica)| (group, replica.status().applied)).collect()
     }
 }

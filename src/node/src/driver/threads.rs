@@ -12,7 +12,6 @@ use crate::{
     data_dir::disk_space::{DiskSpaceGuard, DiskSpaceMonitor},
     handle::{Shared, metrics::Metrics},
     state::{
-        NodeLogReader,
         applier::{Applier, ApplyEvent, Job},
         snapshots::SnapshotEvent,
         views::KeptViews,
@@ -38,7 +37,6 @@ pub(crate) fn snapshot_report(
 pub(crate) fn start_applier<S: GraphStore>(
     store: &S,
     living: SharedLiveNodes,
-    reader: NodeLogReader,
     views: &Arc<KeptViews<S::View>>,
     shared: &Arc<Shared>,
     room: &Arc<DiskSpaceMonitor>,
@@ -56,7 +54,7 @@ pub(crate) fn start_applier<S: GraphStore>(
         let _ = events.send(Event::Apply(event));
     };
     let mut applier =
-        Applier::new(store.clone(), living, reader, Arc::clone(views), Arc::clone(shared), Box::new(report));
+        Applier::new(store.clone(), living, Arc::clone(views), Arc::clone(shared), Box::new(report));
     Worker::start_behind(gate, "applier", move |job| applier.run(job), obituary(died)).map_err(no_thread)
 }
 

@@ -33,7 +33,8 @@ impl<V: Send + 'static> Driver<V> {
             let _ = reply.send(Err(error));
             return;
         }
-        let has_begun = self.node.replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
+        let has_begun =
+            self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some());
         if to.is_none() && has_begun && !self.transfers.under_way.contains_key(&group) {
             self.transfers.under_way.insert(group, reply);
             return;
@@ -42,7 +43,7 @@ impl<V: Send + 'static> Driver<V> {
         self.transfers.asking = Some(reply);
         self.step_group(group, Input::TransferLeadership(to));
         let Some(reply) = self.transfers.asking.take() else { return };
-        if self.node.replica(group).is_some_and(|replica| replica.handing_over_to().is_some()) {
+        if self.replicas.node().replica(group).is_some_and(|replica| replica.handing_over_to().is_some()) {
             self.transfers.under_way.insert(group, reply);
         } else {
             // A group that was quarantined by this very step answers nobody.

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use kotoba_base::limits::CONSENSUS_CALLS_MAX;
-use kotoba_consensus::raft::{AppendOutcome, AppendReply, Body, GroupId, Index, Input, Message, ReplicaId};
-use kotoba_rpc::wire::{EntryKind, WireEntry};
+use kotoba_consensus::raft::{AppendOutcome, AppendReply, Body, GroupId, Index, Message, ReplicaId};
+use kotoba_storage::wal::{EntryKind, Payload};
 use tokio::sync::oneshot;
 
-use super::{Driver, payloads::Payload};
+use super::Driver;
 
 /// Calls that wait for the core's answer.
 #[derive(Debug, Default)]
@@ -105,11 +105,9 @@ impl<V: Send + 'static> Driver<V> {
                 let entry = |(index, payload)| {
                     let special = append.configurations.iter().any(|entry| entry.index.0 == index);
                     let kind = if special { EntryKind::Configuration } else { EntryKind::Normal };
-                    WireEntry { kind, payload }
+                    (kind, payload)
                 };
-                let first = append.entries.first;
-                let entries = (first.0..).zip(payloads).map(entry).collect();
-                Some(self.payloads.keep(Payload::Entries { first, entries }))
+                Payload::Entries((append.entries.first.0..).zip(payloads).map(entry).collect())
             }
             Body::Append(_)
             | Body::AppendReply(_)
@@ -123,11 +121,8 @@ impl<V: Send + 'static> Driver<V> {
             | Body::Delegate(_)
             | Body::ReadAsk(_)
             | Body::ReadReply(_)
-            | Body::TimeoutNow(_) => None,
+            | Body::TimeoutNow(_) => Payload::None,
         };
-        self.step_group(group, Input::Message { message, payload });
-        if let Some(id) = payload {
-            self.payloads.forget(id);
-        }
+        self.on_message(None, group, message, payload);
     }
 }

@@ -15,18 +15,17 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{MetaGroup, MetaState},
-    raft::{GroupId, GroupMap, Index, SnapshotMeta, WriteToken},
+    raft::{GroupId, GroupMap, Index, Position},
 };
 use kotoba_graph::{SharedLiveNodes, VerifyId, snapshot::ImportError};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
-    wal::{Entry, ReadPlan},
+    wal::Entry,
 };
 use kotoba_txn::Timestamp;
 
 use super::{
-    NodeLogReader,
     machine::{self, Machine},
     views::{BACKGROUND, KeptViews},
 };
@@ -40,7 +39,7 @@ pub(crate) enum Job<V> {
     /// Note how far a group's state was applied before the restart, so that its log is purged without a new entry.
     Resume { group: GroupId, applied: Index },
     /// Put a received snapshot in the place of a group's state.
-    Install { group: GroupId, token: WriteToken, meta: SnapshotMeta, file: PathBuf },
+    Install { group: GroupId, position: Position, file: PathBuf },
     /// Hand a view of a group's state to the snapshot builder.
     View { group: GroupId, to: ViewReceiver<V> },
     /// Forget the state of a group whose replica has ended here.
@@ -64,18 +63,9 @@ impl<V> std::fmt::Debug for ViewReceiver<V> {
 #[derive(Debug)]
 pub(crate) struct Portion {
     pub(crate) group: GroupId,
-    pub(crate) entries: Committed,
+    pub(crate) entries: Vec<Entry>,
     /// Who proposed which of them here, in order.
     pub(crate) waiters: Vec<(Index, Responder)>,
-}
-
-/// Committed entries: in memory, or still to be read from the log.
-#[derive(Debug)]
-pub(crate) enum Committed {
-    /// Here they are.
-    Entries(Vec<Entry>),
-    /// They are on disk only.
-    OnDisk(ReadPlan),
 }
 
 /// After so many answers of a job they are given, though it is not done.
@@ -123,7 +113,7 @@ pub(crate) enum ApplyEvent {
     /// Entries were applied.
     Applied(Done),
     /// A snapshot is installed.
-    Installed { group: GroupId, token: WriteToken, index: Index, digest: u128, clock: Timestamp },
+    Installed { group: GroupId, index: Index, digest: u128, clock: Timestamp },
     /// The meta group's state changed.
     Meta(Arc<MetaState>),
     /// The state of a group has another feature level.
@@ -148,7 +138,6 @@ pub(crate) struct Applier<S: GraphStore> {
     /// How far the states were when the store had committed so much.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
     living: Arc<SharedLiveNodes>,
-    reader: NodeLogReader,
     views: Arc<KeptViews<S::View>>,
     shared: Arc<Shared>,
     report: Report,
@@ -161,7 +150,6 @@ impl<S: GraphStore> Applier<S> {
     pub(crate) fn new(
         store: S,
         living: SharedLiveNodes,
-        reader: NodeLogReader,
         views: Arc<KeptViews<S::View>>,
         shared: Arc<Shared>,
         report: Report,
@@ -173,7 +161,6 @@ impl<S: GraphStore> Applier<S> {
             applied: GroupMap::default(),
             marks: VecDeque::new(),
             living: Arc::new(living),
-            reader,
             views,
             shared,
             report,
@@ -196,7 +183,7 @@ impl<S: GraphStore> Applier<S> {
                 self.report(ApplyEvent::Applied(done));
             }
             Job::Resume { group, applied } => self.applied.insert(group, applied),
-            Job::Install { group, token, meta, file } => self.install(group, token, &meta, &file),
+            Job::Install { group, position, file } => self.install(group, position, &file),
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group),
             Job::Persist { all } => {
@@ -235,16 +222,6 @@ impl<S: GraphStore> Applier<S> {
         if self.failed.contains(&group) {
             return abandon(waiters);
         }
-        let entries = match entries {
-            Committed::Entries(entries) => entries,
-            Committed::OnDisk(plan) => match self.reader.read(&plan) {
-                Ok(entries) => entries,
-                Err(error) => {
-                    let error = ClusterError::new(ErrorCode::DiskFailed, error.to_string());
-                    return self.fail(group, waiters, &error);
-                }
-            },
-        };
         let mut rest = entries.as_slice();
         let mut waiters = VecDeque::from(waiters);
         while !rest.is_empty() {
@@ -294,23 +271,23 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    fn install(&mut self, group: GroupId, token: WriteToken, meta: &SnapshotMeta, file: &std::path::Path) {
+    fn install(&mut self, group: GroupId, position: Position, file: &std::path::Path) {
         if !mutant!(M277) {
             self.machines.remove(&group);
         }
         self.failed.remove(&group);
-        let installed = super::snapshots::import(&self.store, group, meta, file);
+        let installed = super::snapshots::import(&self.store, group, position, file);
         let opened = installed.and_then(|()| Ok(self.machine(group)?));
         match opened {
             Ok(machine) => {
-                let (index, digest, state) = (meta.position.index, machine.digest(), machine.meta().cloned());
+                let (index, digest, state) = (position.index, machine.digest(), machine.meta().cloned());
                 let (level, clock) = (machine.level(), machine.clock());
                 self.applied.insert(group, index);
                 if let Some(state) = state {
                     self.publish_meta(state);
                 }
                 self.report(ApplyEvent::Level(group, level));
-                self.report(ApplyEvent::Installed { group, token, index, digest, clock });
+                self.report(ApplyEvent::Installed { group, index, digest, clock });
             }
             Err(ImportError::Store(error)) => self.fail(group, Vec::new(), &error.into()),
             Err(error) => {
@@ -409,25 +386,20 @@ mod tests {
         self as graph, Command, GraphMachine, RequestId,
         testing::{Failing, create_node},
     };
-    use kotoba_storage::{
-        graph_store::MemoryStore,
-        wal::{EntryKind, LogId, OsDisk},
-    };
+    use kotoba_storage::{graph_store::MemoryStore, wal::EntryKind};
 
     use super::*;
     use crate::{state::first_state::GENESIS, writes::tests::shared};
 
     #[test]
     fn entries_behind_those_that_failed_are_not_applied() {
-        let (directory, store, group) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(1));
-        let reader = NodeLogReader::new(OsDisk::open(directory.path()).unwrap(), LogId([1; 16]));
+        let (store, group) = (MemoryStore::new(), GroupId(1));
         let living = SharedLiveNodes::new(1 << 20);
-        let mut applier =
-            Applier::new(store.clone(), living, reader, Arc::default(), shared(&["a"]), Box::new(drop));
+        let mut applier = Applier::new(store.clone(), living, Arc::default(), shared(&["a"]), Box::new(drop));
         let apply = |index| {
             let entry =
                 Entry { index, term: GENESIS.term, kind: EntryKind::Empty, payload: bytes::Bytes::new() };
-            Job::Apply(vec![Portion { group, entries: Committed::Entries(vec![entry]), waiters: Vec::new() }])
+            Job::Apply(vec![Portion { group, entries: vec![entry], waiters: Vec::new() }])
         };
         let reached = || graph::applied(&store, group).unwrap().unwrap().position.index;
         // A failure that passes: the state cannot be opened for the first entry, but for the second.
@@ -447,16 +419,15 @@ mod tests {
 
     #[test]
     fn outcomes_are_unknown_where_the_store_refuses_their_batch() {
-        let (directory, store, group) = (tempfile::tempdir().unwrap(), MemoryStore::new(), GroupId(1));
+        let (store, group) = (MemoryStore::new(), GroupId(1));
         GraphMachine::create(&store, group, GENESIS).unwrap();
-        let reader = NodeLogReader::new(OsDisk::open(directory.path()).unwrap(), LogId([1; 16]));
         let report = Box::new(|event| {
             if let ApplyEvent::Applied(done) = event {
                 done.answer();
             }
         });
         let (store, living) = (Failing::after(&store, 1), SharedLiveNodes::new(1 << 20));
-        let mut applier = Applier::new(store, living, reader, Arc::default(), shared(&["a"]), report);
+        let mut applier = Applier::new(store, living, Arc::default(), shared(&["a"]), report);
         let (to, mut answers) = tokio::sync::mpsc::unbounded_channel();
         let entry = |index: u64| {
             let command =
@@ -466,7 +437,7 @@ mod tests {
         };
         let portion = |indexes: [u64; 2]| Portion {
             group,
-            entries: Committed::Entries(indexes.map(entry).into()),
+            entries: indexes.map(entry).into(),
             waiters: indexes.map(|index| (Index(index), Responder::Many(index, to.clone()))).into(),
         };
         // The store takes the first and refuses the second.

@@ -14,31 +14,37 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::hashed::HashMap;
 use kotoba_consensus::raft::{
-    Body, BuiltSnapshot, GroupId, Index, Message, PeerId, Position, ReplicaId, SnapshotChunk, SnapshotId,
-    SnapshotMeta,
+    BuiltSnapshot, GroupId, Index, PeerId, Position, ReplicaId, SnapshotChunk, SnapshotId,
 };
 use kotoba_graph::{
     self as graph,
     snapshot::{self, ImportError, SnapshotHeader},
 };
-use kotoba_rpc::{
-    error::ClusterError,
-    wire::{self, wire_entries},
-};
+use kotoba_host::replicas::{ChunkBatch, ReadPurpose, TransferId, needs_snapshot};
+use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::{
     fs::{self, File, OpenOptions},
     thread::Outbox,
 };
 use kotoba_storage::{
     graph_store::{GraphStore, ReadView, StoreError},
-    wal::{ReadPlan, Recovery},
+    wal::{Entry, ReadError, ReadPlan, Recovery},
 };
 
 use super::NodeLogReader;
-use crate::{data_dir::unwritable, peers::Peers};
+use crate::data_dir::unwritable;
 
 /// Where it is told what became of snapshots.
 pub(crate) type Report = Box<dyn Fn(SnapshotEvent) + Send>;
+
+/// A snapshot whose chunks have all been written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Received {
+    group: GroupId,
+    transfer: TransferId,
+    position: Position,
+    bytes: u64,
+}
 
 /// Something for the builder of snapshots to do.
 #[derive(Debug)]
@@ -46,7 +52,7 @@ pub(crate) enum BuildJob<V> {
     /// Build a snapshot of a group from a view.
     Build { group: GroupId, view: V },
     /// Every chunk of a snapshot arrived: find out whether it can be installed, and make it durable.
-    Check { group: GroupId, position: Position, bytes: u64 },
+    Check(Received),
     /// A snapshot that was built here may be damaged: it was of no use to another node. If it is, it is removed.
     Inspect { group: GroupId, id: SnapshotId },
     /// Remove the snapshots of a group whose replica has ended here.
@@ -58,14 +64,14 @@ pub(crate) enum BuildJob<V> {
 /// Something for the snapshot worker to do.
 #[derive(Debug)]
 pub(crate) enum SnapshotJob {
-    /// Read a chunk and send it.
-    Send { group: GroupId, peer: PeerId, message: Message },
-    /// Store a chunk that arrived.
-    Store { group: GroupId, chunk: Box<SnapshotChunk>, bytes: Bytes },
+    /// Read a chunk for a peer.
+    ReadChunk { group: GroupId, peer: PeerId, to: ReplicaId, chunk: Box<SnapshotChunk> },
+    /// Store chunks that arrived.
+    Store { group: GroupId, batch: ChunkBatch },
     /// Remove what there is of a group whose replica has ended here.
     Forget { group: GroupId },
-    /// Read entries back from the log and send the message they belong to.
-    Gather { group: GroupId, peer: PeerId, message: Message, plan: ReadPlan },
+    /// Read entries that are no longer cached.
+    ReadEntries { plan: Box<ReadPlan>, purpose: ReadPurpose },
 }
 
 /// What the snapshot worker reports to the driver.
@@ -73,16 +79,16 @@ pub(crate) enum SnapshotJob {
 pub(crate) enum SnapshotEvent {
     /// A snapshot is ready, or could not be built.
     Built { group: GroupId, built: Option<BuiltSnapshot> },
-    /// A chunk is stored; behind the last one, all of it is sound and on disk.
-    Stored { group: GroupId, position: Position, next_offset: u64 },
+    /// A received file has this length, or is unusable. A complete one is verified and durable.
+    Stored { group: GroupId, transfer: TransferId, length: Option<u64> },
     /// Every chunk of a snapshot arrived: it is to be checked.
-    Complete { group: GroupId, position: Position, bytes: u64 },
-    /// A chunk could not be stored, or what arrived is no snapshot.
-    Damaged { group: GroupId, position: Position },
+    Complete(Received),
     /// A snapshot is asked for from its beginning once more: it is to be inspected.
     Doubted { group: GroupId, id: SnapshotId },
-    /// What a message needs is gone: it was not sent.
-    Lost { group: GroupId, to: ReplicaId, index: Index },
+    /// A chunk was read, or its snapshot is gone.
+    ChunkRead { group: GroupId, peer: PeerId, bytes: Option<Bytes> },
+    /// Entries were read.
+    EntriesRead { group: GroupId, purpose: ReadPurpose, entries: Result<Vec<Entry>, ReadError> },
     /// There are no snapshots of the group any more.
     Forgotten(GroupId),
 }
@@ -115,7 +121,7 @@ impl SnapshotBuilder {
     pub(crate) fn run<V: ReadView>(&mut self, job: BuildJob<V>) {
         match job {
             BuildJob::Build { group, view } => self.build(group, view),
-            BuildJob::Check { group, position, bytes } => self.check(group, position, bytes),
+            BuildJob::Check(received) => self.check(received),
             BuildJob::Inspect { group, id } => self.inspect(group, id),
             BuildJob::Scrub { applied, reply } => {
                 let scrubbed = self
@@ -178,15 +184,12 @@ impl SnapshotBuilder {
         (self.report)(event);
     }
 
-    fn check(&self, group: GroupId, position: Position, bytes: u64) {
+    fn check(&self, Received { group, transfer, position, bytes }: Received) {
         let path = self.dir.join(received_name(group, position));
-        self.report(match accept(&path, group, position) {
-            Ok(()) => SnapshotEvent::Stored { group, position, next_offset: bytes },
-            Err(error) => {
-                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot that arrived is fetched again: {error}");
-                SnapshotEvent::Damaged { group, position }
-            }
+        let accepted = accept(&path, group, position).inspect_err(|error| {
+            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot that arrived is fetched again: {error}");
         });
+        self.report(SnapshotEvent::Stored { group, transfer, length: accepted.is_ok().then_some(bytes) });
     }
 
     fn inspect(&mut self, group: GroupId, id: SnapshotId) {
@@ -209,7 +212,6 @@ pub(crate) struct SnapshotWorker {
     /// The snapshot each replica was sent the beginning of last.
     begun: BTreeMap<(GroupId, ReplicaId), SnapshotId>,
     reader: NodeLogReader,
-    peers: Peers,
     report: Report,
 }
 
@@ -219,12 +221,7 @@ impl SnapshotWorker {
     ///
     /// # Errors
     /// Where the directory cannot be used.
-    pub(crate) fn open(
-        dir: PathBuf,
-        reader: NodeLogReader,
-        peers: Peers,
-        report: Report,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(dir: PathBuf, reader: NodeLogReader, report: Report) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         // Its name too: the log will count on what was received here.
         if let Some(parent) = dir.parent() {
@@ -236,15 +233,15 @@ impl SnapshotWorker {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Self { dir, begun: BTreeMap::new(), reader, peers, report })
+        Ok(Self { dir, begun: BTreeMap::new(), reader, report })
     }
 
     /// Does one job.
     pub(crate) fn run(&mut self, job: SnapshotJob) {
         match job {
-            SnapshotJob::Send { group, peer, message } => self.send(group, peer, &message),
-            SnapshotJob::Store { group, chunk, bytes } => self.store(group, &chunk, &bytes),
-            SnapshotJob::Gather { group, peer, message, plan } => self.gather(group, peer, &message, &plan),
+            SnapshotJob::ReadChunk { group, peer, to, chunk } => self.read_chunk(group, peer, to, &chunk),
+            SnapshotJob::Store { group, batch } => self.store(group, batch),
+            SnapshotJob::ReadEntries { plan, purpose } => self.read_entries(&plan, purpose),
             SnapshotJob::Forget { group } => self.forget(group),
         }
     }
@@ -254,42 +251,34 @@ impl SnapshotWorker {
         (self.report)(event);
     }
 
-    fn send(&mut self, group: GroupId, peer: PeerId, message: &Message) {
-        let Body::SnapshotChunk(chunk) = &message.body else { return };
+    fn read_chunk(&mut self, group: GroupId, peer: PeerId, to: ReplicaId, chunk: &SnapshotChunk) {
         let id = chunk.snapshot.id;
-        if chunk.offset == 0 && self.begun.insert((group, message.to), id) == Some(id) {
+        if chunk.offset == 0 && self.begun.insert((group, to), id) == Some(id) {
             self.report(SnapshotEvent::Doubted { group, id });
         }
         let path = self.dir.join(built_name(group, id));
-        match read_at(&path, chunk.offset, chunk.length) {
-            Ok(bytes) => self.peers.send_bulk(peer, wire::chunk_to_wire(group, message, bytes)),
-            Err(error) => {
-                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be read: {error}");
-                let index = chunk.snapshot.meta.position.index;
-                self.report(SnapshotEvent::Lost { group, to: message.to, index });
-            }
-        }
+        let bytes = read_at(&path, chunk.offset, chunk.length).inspect_err(|error| {
+            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be read: {error}");
+        });
+        self.report(SnapshotEvent::ChunkRead { group, peer, bytes: bytes.ok() });
     }
 
-    fn store(&self, group: GroupId, chunk: &SnapshotChunk, bytes: &Bytes) {
-        let SnapshotChunk { snapshot, offset, .. } = chunk;
-        let position = snapshot.meta.position;
+    fn store(&self, group: GroupId, ChunkBatch { transfer, position, whole, offset, chunks }: ChunkBatch) {
         let path = self.dir.join(received_name(group, position));
-        let next_offset = chunk.end();
-        if *offset == 0 {
+        if offset == 0 {
             // One that was begun before is never finished.
             self.remove(&format!("received-{}-", group.0));
         }
-        match write_at(&path, *offset, bytes) {
-            Ok(()) if next_offset == snapshot.bytes => {
-                self.report(SnapshotEvent::Complete { group, position, bytes: next_offset });
+        let write = |at, chunk: &Bytes| write_at(&path, at, chunk).map(|()| at + chunk.len() as u64);
+        let length = chunks.iter().try_fold(offset, write).inspect_err(|error| {
+            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
+        });
+        self.report(match length {
+            Ok(bytes) if bytes == whole.bytes => {
+                SnapshotEvent::Complete(Received { group, transfer, position, bytes })
             }
-            Ok(()) => self.report(SnapshotEvent::Stored { group, position, next_offset }),
-            Err(error) => {
-                kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
-                self.report(SnapshotEvent::Damaged { group, position });
-            }
-        }
+            length => SnapshotEvent::Stored { group, transfer, length: length.ok() },
+        });
     }
 
     fn forget(&mut self, group: GroupId) {
@@ -317,18 +306,12 @@ impl SnapshotWorker {
         }
     }
 
-    fn gather(&self, group: GroupId, peer: PeerId, message: &Message, plan: &ReadPlan) {
-        match self.reader.read(plan) {
-            Ok(entries) => {
-                let entries = wire_entries(entries);
-                self.peers.send(peer, wire::append_to_wire(group, message, entries));
-            }
-            Err(error) => {
-                kotoba_runtime::warn!(%group, "entries for a peer cannot be read: {error}");
-                let Body::Append(append) = &message.body else { return };
-                self.report(SnapshotEvent::Lost { group, to: message.to, index: append.entries.first });
-            }
+    fn read_entries(&self, plan: &ReadPlan, purpose: ReadPurpose) {
+        let (group, entries) = (plan.group, self.reader.read(plan));
+        if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries {
+            kotoba_runtime::warn!(%group, "log entries cannot be read: {error}");
         }
+        self.report(SnapshotEvent::EntriesRead { group, purpose, entries });
     }
 }
 
@@ -398,11 +381,11 @@ const OTHER_POSITION: &str = "it is of another position than the leader said";
 pub(crate) fn import<S: GraphStore>(
     store: &S,
     group: GroupId,
-    meta: &SnapshotMeta,
+    position: Position,
     path: &Path,
 ) -> Result<(), ImportError> {
     let mut file = io::BufReader::new(fs::patiently(|| File::open(path))?);
-    if SnapshotHeader::read(&mut file)?.position != meta.position {
+    if SnapshotHeader::read(&mut file)?.position != position {
         return Err(ImportError::Damaged(OTHER_POSITION));
     }
     file.rewind()?;
@@ -429,8 +412,10 @@ pub(crate) fn finish_installs<S: GraphStore>(
         };
         let start = &recovered.start;
         let file = dir.join(received_name(group, start.position));
-        if applied < start.position.index && fs::exists(&file).map_err(|error| unwritable(&file, &error))? {
-            match import(store, group, start, &file) {
+        if needs_snapshot(recovered, applied)
+            && fs::exists(&file).map_err(|error| unwritable(&file, &error))?
+        {
+            match import(store, group, start.position, &file) {
                 Ok(()) => {}
                 // Every group needs the store.
                 Err(ImportError::Store(error)) if !matches!(error, StoreError::Damaged(_)) => {

@@ -26,8 +26,6 @@ pub mod size;
 #[cfg(feature = "node")]
 pub mod statements;
 
-#[cfg(feature = "node")]
-pub use consensus::wire_entries;
 #[cfg_attr(
     not(feature = "node"),
     allow(unused_imports, reason = "all of it is the node's; fuzz targets use a part")

@@ -646,11 +646,5 @@ fn in_range(number: u64) -> Result<u64, WireError> {
     if number <= NUMBER_MAX { Ok(number) } else { Err(WireError::Number) }
 }
 
-/// Entries of the log as they travel.
-#[cfg(feature = "node")]
-pub fn wire_entries(entries: Vec<kotoba_storage::wal::Entry>) -> impl ExactSizeIterator<Item = WireEntry> {
-    entries.into_iter().map(|kotoba_storage::wal::Entry { kind, payload, .. }| WireEntry { kind, payload })
-}
-
 #[cfg(test)]
 mod tests;

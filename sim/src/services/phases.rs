@@ -1,0 +1,209 @@
+//! The course of a run: faults, a healed cluster, new addresses, and a lost majority.
+
+use kotoba_db_cluster::{
+    raft::RoleKind,
+    service::{Change, Disks, GroupId, PeerId, Settings, Survivor},
+    storage::wal::ReadDisk as _,
+};
+
+use super::{
+    ServiceWorkload,
+    world::{Event, FAULTS_END, MILLISECOND, Node, World, id_of},
+};
+use crate::{
+    check::{Check, Verdict, Violation},
+    choice::Topic,
+    situations::Situation,
+    trace::Kind,
+};
+
+/// Rounds of a probe, each of at least 100 ms, before a healed cluster counts as stuck.
+const ATTEMPTS: usize = 100;
+
+impl<W: ServiceWorkload> World<W> {
+    pub(super) fn run(&mut self) -> Verdict {
+        (0..self.nodes.len()).for_each(|node| self.agenda.plan(0, Event::Start(node)));
+        self.agenda.plan(0, Event::Requests);
+        self.agenda.plan(500 * MILLISECOND, Event::Fault);
+        self.run_for(FAULTS_END)?;
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].process.as_ref().is_some_and(|process| process.is_doomed) {
+                self.crash(node);
+            }
+        }
+        self.run_for(4_000 * MILLISECOND)?;
+        self.check_removals()?;
+        self.check_service()?;
+        match self.below(Topic::Profile, 3) {
+            1 => self.move_all(),
+            2 => self.lose_majority(),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn strike(&mut self, node: usize) -> Verdict {
+        let (until, operations) = (self.now + self.fault_length(), self.choices.below(Topic::Disk, 0, 6));
+        let (fault, hits_log) = (self.below(Topic::Fault, 8), self.below(Topic::Disk, 2) == 0);
+        let Some(process) = &mut self.nodes[node].process else { return Ok(()) };
+        let disk = if hits_log {
+            process.storage.log.writer.disk_mut()
+        } else {
+            &mut process.storage.snapshots.disk
+        };
+        let situation = match fault {
+            1 => {
+                self.crash(node);
+                Situation::Crashed
+            }
+            2 => {
+                disk.cut_power_at(operations);
+                process.is_doomed = true;
+                Situation::CrashedWriting
+            }
+            3 => {
+                disk.fail_sync_after(operations);
+                process.is_doomed = true;
+                Situation::FlushFailed
+            }
+            4 => {
+                disk.refuse_writes(true);
+                self.agenda.plan(until, Event::FreeSpace(node));
+                Situation::DiskFull
+            }
+            5 | 6 => {
+                self.nodes[node].isolated_until = until;
+                Situation::Partitioned
+            }
+            7 => {
+                process.is_doomed = true;
+                process.service.shut_down();
+                self.poll(node)?;
+                if let Some(request) = self.requests.values().find(|request| request.node == node) {
+                    return Err(Violation::new(Check::Answers, format!("{request:?} outlasts a shutdown")));
+                }
+                self.crash(node);
+                Situation::DiedAlone
+            }
+            _ => return Ok(()),
+        };
+        self.note(node, Kind::Fault, format_args!("{situation:?}"));
+        self.situations.count(situation);
+        Ok(())
+    }
+
+    /// Runs until there is no problem.
+    fn expect(&mut self, mut problem: impl FnMut(&mut Self) -> Result<Option<String>, Violation>) -> Verdict {
+        let mut last = None;
+        for _ in 0..ATTEMPTS {
+            last = problem(self)?;
+            if last.is_none() {
+                break;
+            }
+            self.run_for(100 * MILLISECOND)?;
+        }
+        last.map_or(Ok(()), |what| {
+            Err(Violation::new(Check::Liveness, format!("in a healed cluster, {what}")))
+        })
+    }
+
+    /// Makes a request until it succeeds.
+    fn insist(&mut self, node: usize, request: impl Fn(&mut Self)) -> Verdict {
+        self.expect(|world| {
+            request(world);
+            let tag = world.tags;
+            let what = format!("{:?} fails", world.requests[&tag]);
+            world.poll(node)?;
+            while world.requests.contains_key(&tag) {
+                world.run_for(5 * MILLISECOND)?;
+            }
+            Ok((world.last_success != tag).then_some(what))
+        })
+    }
+
+    fn check_removals(&mut self) -> Verdict {
+        (0..self.nodes.len()).try_for_each(|node| {
+            self.expect(|world| {
+                world.reconcile(node);
+                world.poll(node)?;
+                let process = world.nodes[node].process.as_ref().expect("all have restarted");
+                let (groups, files) =
+                    (process.service.groups(), process.storage.snapshots.disk.list().unwrap_or_default());
+                let is_left = |group: &GroupId| {
+                    let is_own = |name: &String| {
+                        name.starts_with(&format!("{}-", group.0)) && !name.ends_with(".removed")
+                    };
+                    !world.groups.contains(group)
+                        && (files.iter().any(is_own) || process.storage.log.writer.durable(*group).is_some())
+                };
+                let is_clean = groups == world.groups && !world.ledgers.keys().any(is_left);
+                Ok((!is_clean).then(|| format!("{} has {groups:?} and {files:?}", id_of(node))))
+            })
+        })
+    }
+
+    /// The members of the first node's cluster, as a leader with a committed configuration has them.
+    fn members(&self, group: GroupId) -> Option<Vec<usize>> {
+        let nodes = self.nodes.iter().filter(|node| node.cluster == self.nodes[0].cluster);
+        let all = nodes.filter_map(|node| Some(node.process.as_ref()?.service.metrics(group)?.status));
+        let leader = all
+            .filter(|it| it.role.role == RoleKind::Leader && it.configuration_committed)
+            .max_by_key(|it| it.role.term)?;
+        Some(leader.configuration.members().into_iter().map(|id| id.0 as usize - 1).collect())
+    }
+
+    /// Every member takes commands, and then has them all.
+    fn check_service(&mut self) -> Verdict {
+        for group in self.groups.clone() {
+            self.insist(0, |world| world.propose(0, group, &[]))?;
+            self.expect(|world| {
+                Ok(world.members(group).is_none().then(|| format!("{group} has no leader")))
+            })?;
+            let members = self.members(group).unwrap_or_default();
+            members
+                .iter()
+                .try_for_each(|&node| self.insist(node, |world| world.propose(node, group, &[])))?;
+            members.iter().try_for_each(|&node| self.insist(node, |world| world.read(node, group, None)))?;
+        }
+        Ok(())
+    }
+
+    /// Afterwards no configured address of another member is right.
+    fn move_all(&mut self) -> Verdict {
+        for node in 0..self.nodes.len() {
+            self.stop(node);
+            self.nodes[node].moves += 1;
+            self.start(node)?;
+            self.run_for(700 * MILLISECOND)?;
+        }
+        (0..self.nodes.len()).for_each(|node| self.stop(node));
+        (0..self.nodes.len()).try_for_each(|node| self.start(node))?;
+        self.check_service()
+    }
+
+    /// The first member becomes a new cluster, which the last joins with empty disks. One of the others may come back.
+    fn lose_majority(&mut self) -> Verdict {
+        self.situations.count(Situation::Outage);
+        (0..self.nodes.len()).for_each(|node| self.stop(node));
+        let (mut config, spare) = (self.settings.host.clone(), self.nodes.len() - 1);
+        config.cluster = Settings::new("recovered", id_of(0), []).host.cluster;
+        let replicas: Vec<_> = self.groups.iter().map(|group| (*group, id_of(0))).collect();
+        self.nodes[0].disks =
+            Survivor::open(&self.settings.host, PeerId(1), std::mem::take(&mut self.nodes[0].disks))
+                .and_then(|mut survivor| survivor.danger_recover(&config, &replicas, Disks::in_memory()))
+                .map_err(|error| {
+                    Violation::new(Check::Recovery, format!("the survivor cannot be recovered: {error}"))
+                })?;
+        self.refused.retain(|(group, _)| self.groups.contains(group));
+        self.ledgers.retain(|group, _| self.groups.contains(group));
+        self.nodes[0].cluster = config.cluster;
+        self.nodes[spare] = Node { starts: self.nodes[spare].starts, ..Node::new(config.cluster) };
+        // The old cluster would write another history into the ledgers, so it stays without a majority.
+        [0, spare].into_iter().chain((spare > 3).then_some(1)).try_for_each(|node| self.start(node))?;
+        for group in self.groups.clone() {
+            self.insist(0, |world| {
+                world.change(0, group, Change::AddVoter(id_of(spare), world.address(spare)))
+            })?;
+        }
+        self.check_service()
+    }
+}

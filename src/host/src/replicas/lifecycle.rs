@@ -1,0 +1,157 @@
+//! Starting, stopping and removing a replica.
+//!
+//! A removal takes the replica out of the core, so that it promises nothing more; then out of the log, durably; then its state
+//! is deleted. Until that is done no other replica of the group begins, so no task of the old one is taken for the new one's.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use kotoba_consensus::{
+    multiraft::Routes,
+    raft::{Configuration, GroupId, Index, Now, Replica, Restored, Settings},
+};
+use kotoba_storage::wal::{GroupWrite, RecoveredGroup, Recovery};
+
+use super::{Directive, ReplicaSet, Running, apply::ApplyQueue, writes::Continuation};
+use crate::ReplicaError;
+
+/// What the disks hold of a replica.
+#[derive(Debug)]
+pub struct StoredReplica<'a> {
+    /// Its log.
+    pub log: &'a RecoveredGroup,
+    /// The result of [`WalWriter::mend`](kotoba_storage::wal::WalWriter::mend).
+    pub repairable: Option<BTreeSet<Index>>,
+    /// The last entry that its state includes.
+    pub applied: Index,
+    /// A stored commit index.
+    pub commit: Option<Index>,
+}
+
+/// Whether the log proves that a group never wrote to it. Otherwise a replica that begins empty could break its promises.
+pub fn has_no_trace(log: &Recovery, id: GroupId) -> bool {
+    !log.groups.contains_key(&id) && log.damage.is_empty()
+}
+
+/// Whether a state must be restored from a snapshot before the log continues it, as after an interrupted installation.
+pub fn needs_snapshot(log: &RecoveredGroup, durable: Index) -> bool {
+    durable < log.start.position.index && !mutant!(M425)
+}
+
+/// All configurations in a log, oldest first.
+pub fn configurations(log: &RecoveredGroup) -> impl Iterator<Item = &Configuration> {
+    [&log.start.configuration].into_iter().chain(log.configurations.iter().map(|entry| &entry.configuration))
+}
+
+impl ReplicaSet {
+    /// Restarts a replica. Its peers repair damaged commands.
+    ///
+    /// # Errors
+    /// If its data is inconsistent or beyond repair. A replica with a damaged log is started all the same if possible: it neither
+    /// votes nor stores anything, but knows the leader.
+    pub fn recover(
+        &mut self,
+        now: Now,
+        id: GroupId,
+        settings: Settings,
+        stored: StoredReplica<'_>,
+        routes: Routes,
+    ) -> Result<(), ReplicaError> {
+        let StoredReplica { log, repairable, applied, commit } = stored;
+        let (witness, damaged) = (settings.witness, repairable.is_none());
+        let damage = damaged.then_some(ReplicaError::LogDamaged(log.damage));
+        let applied = if mutant!(M243) { applied.max(log.start.position.index) } else { applied };
+        let lacking = repairable.filter(|_| !mutant!(M242)).unwrap_or_default();
+        let mut replica =
+            Replica::recover_lacking(settings, Restored { damaged, ..log.restored(applied) }, lacking, now)
+                .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
+        if let Some(index) = replica.lacking().next()
+            && configurations(log).flat_map(Configuration::members).all(|member| member == replica.id())
+        {
+            return Err(ReplicaError::LastCopyDamaged(index));
+        }
+        let running = Running { witness, damaged, ..Running::at(applied) };
+        if let Some(commit) = commit.filter(|_| !damaged) {
+            replica.restore_commit(commit);
+        }
+        self.insert(id, replica, running, routes);
+        damage.map_or(Ok(()), Err)
+    }
+
+    /// Logs the first state of a new replica. Ends with [`Directive::Created`].
+    pub fn create(&mut self, id: GroupId, first: &Restored) {
+        self.enqueue(GroupWrite::beginning(id, first), Some(Continuation::Begin));
+    }
+
+    /// Starts a new replica. Unless `first` is empty, it must have been [logged](Self::create).
+    pub fn begin(&mut self, now: Now, id: GroupId, settings: Settings, first: Restored, routes: Routes) {
+        let running = Running { witness: settings.witness, ..Running::at(first.applied) };
+        let replica = Replica::recover(settings, first, now).expect("a first state is consistent");
+        self.insert(id, replica, running, routes);
+    }
+
+    fn insert(&mut self, id: GroupId, replica: Replica, running: Running, routes: Routes) {
+        assert!(
+            !self.is_removing(id) && !self.running.contains_key(&id),
+            "{id} has one replica here at a time"
+        );
+        self.node.add_group(id, replica, routes);
+        self.log.applied(id, running.queue.applied);
+        self.running.insert(id, running);
+    }
+
+    /// Whether a replica runs although its log is beyond repair.
+    pub fn is_damaged(&self, id: GroupId) -> bool {
+        self.running.get(&id).is_some_and(|replica| replica.damaged)
+    }
+
+    /// Takes a replica out of the core, so that it neither leads nor acknowledges. Its outstanding tasks are ignored.
+    pub fn stop(&mut self, id: GroupId) {
+        self.running.remove(&id);
+        self.node.remove_group(id);
+    }
+
+    /// Stops the replica whose step has panicked.
+    pub fn quarantine(&mut self) -> Option<GroupId> {
+        self.node.quarantine_stepping().inspect(|id| self.stop(*id))
+    }
+
+    pub(super) fn fail(&mut self, id: GroupId, error: ReplicaError) {
+        self.stop(id);
+        self.directives.push_back(Directive::Failed(id, error));
+    }
+
+    /// Removes a replica, running or not. Ends with [`Directive::Delete`].
+    pub fn remove(&mut self, id: GroupId) {
+        self.stop(id);
+        self.removing.insert(id);
+        let write = GroupWrite { remove: true, ..GroupWrite::of(id) };
+        self.enqueue(write, Some(Continuation::Delete).filter(|_| !mutant!(M427)));
+        if mutant!(M427) {
+            self.directives.push_back(Directive::Delete(id));
+        }
+    }
+
+    /// Whether a removal is under way.
+    pub fn is_removing(&self, id: GroupId) -> bool {
+        self.removing.contains(&id)
+    }
+
+    /// Nothing is left of a removed replica.
+    pub fn deleted(&mut self, id: GroupId) {
+        self.removing.remove(&id);
+    }
+}
+
+impl Running {
+    fn at(applied: Index) -> Self {
+        let queue = ApplyQueue::after(applied);
+        Self {
+            witness: false,
+            damaged: false,
+            queue,
+            incoming: None,
+            install: None,
+            outboxes: BTreeMap::new(),
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The recovery and ordering rules between the consensus core, the log and the state machines.
+//!
+//! A [`ReplicaSet`] knows no state machine, snapshot format or wire format. It turns the core's outputs into [`Directive`]s, and
+//! its owner reports when each is done. Every order of completions is safe. The [engine](crate::engine) of embedders and the
+//! database's driver both own one, which is why this module is public; its interface is not stable.
+//!
+//! When a method returns an input, the owner passes that to [`ReplicaSet::handle`] next, and then every output to
+//! [`ReplicaSet::process`].
+
+mod apply;
+mod install;
+mod lifecycle;
+mod outbox;
+mod waiters;
+mod writes;
+
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec::Vec,
+};
+use core::time::Duration;
+
+use bytes::Bytes;
+use kotoba_consensus::{
+    multiraft::{GroupMessage, Node, NodeInput, NodeOutput, Pulse, Routes},
+    raft::{
+        Body, GroupId, GroupMap, Input, Message, Now, Output, PayloadId, PeerId, Position, Proposal,
+        ReplicaId, SnapshotChunk, WriteFault, WriteToken,
+    },
+};
+use kotoba_storage::wal::{Entry, EntryKind, LogIndex, Payload, ReadError, ReadPlan};
+
+pub use self::{
+    install::{ChunkBatch, TransferId},
+    lifecycle::{StoredReplica, configurations, has_no_trace, needs_snapshot},
+    waiters::{AppliedWaiters, ProposalQueue},
+    writes::Retention,
+};
+use crate::ReplicaError;
+
+/// The core's name for the payload of the current input. One is enough, because one input is handled at a time.
+pub const STAGED: PayloadId = PayloadId(0);
+
+/// Something that a [`ReplicaSet`] asks of its owner.
+#[derive(Clone, Debug)]
+pub enum Directive {
+    /// Send a message.
+    Send(PeerId, GroupMessage, Payload),
+    /// Send heartbeats.
+    Pulse(PeerId, Pulse),
+    /// Give the core this input.
+    Input(GroupId, Input),
+    /// Report a write to the core, and then that the snapshot which it installed is applied.
+    Persisted(GroupId, WriteToken, Result<(), WriteFault>, Option<Position>),
+    /// Call [`ReplicaSet::take_entries`], apply them, and call [`ReplicaSet::applied`].
+    Apply(GroupId),
+    /// Read entries from the log, and call [`ReplicaSet::entries_read`].
+    ReadEntries(Box<ReadPlan>, ReadPurpose),
+    /// Read a chunk for this replica, and call [`ReplicaSet::payload_read`].
+    ReadChunk(GroupId, PeerId, ReplicaId, Box<SnapshotChunk>),
+    /// Store chunks, and call [`ReplicaSet::chunks_stored`]. After the last one, first verify the file and make it durable.
+    StoreChunks(GroupId, ChunkBatch),
+    /// Call [`ReplicaSet::report_chunks`].
+    ReportChunks(GroupId, Position, u64),
+    /// Replace the state with the received snapshot, and call [`ReplicaSet::restored`].
+    Restore(GroupId, Position),
+    /// The log now begins at this position.
+    Purged(GroupId, Position),
+    /// A new replica's first state is durable: call [`ReplicaSet::begin`].
+    Created(GroupId),
+    /// Once no task of this group is outstanding, delete its state and snapshots, and call [`ReplicaSet::deleted`].
+    Delete(GroupId),
+    /// The replica was stopped, or cannot be created or removed.
+    Failed(GroupId, ReplicaError),
+}
+
+/// Why entries are read.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadPurpose {
+    /// They are committed.
+    Apply,
+    /// The first queued message to this peer carries them.
+    Send(PeerId),
+}
+
+/// Why a message was dropped before it reached the core.
+#[derive(Clone, Copy, Debug)]
+pub enum Rejection {
+    /// Its replica lives on another peer.
+    WrongSender,
+    /// An entry lacks the checksum of the damaged one that it would replace.
+    WrongRepair,
+}
+
+/// All replicas of one peer, with their log.
+#[derive(Clone, Debug)]
+pub struct ReplicaSet {
+    node: Node,
+    log: LogIndex,
+    /// The replicas that run.
+    running: GroupMap<Running>,
+    /// Groups whose replica is being deleted.
+    removing: BTreeSet<GroupId>,
+    writes: writes::Writes,
+    staged: Payload,
+    transfers_begun: u64,
+    apply_window_bytes: u64,
+    directives: VecDeque<Directive>,
+}
+
+#[derive(Clone, Debug)]
+struct Running {
+    witness: bool,
+    /// Its log is beyond repair and takes no writes.
+    damaged: bool,
+    queue: apply::ApplyQueue,
+    incoming: Option<Box<install::Incoming>>,
+    install: Option<install::Install>,
+    /// Messages that wait for the disk. The payload of each queue's first one is being read.
+    outboxes: BTreeMap<PeerId, VecDeque<GroupMessage>>,
+}
+
+impl ReplicaSet {
+    /// A set without replicas. Each will load about `apply_window_bytes` of entries ahead of its state machine.
+    pub fn new(log: LogIndex, apply_window_bytes: u64) -> Self {
+        Self {
+            node: Node::new(),
+            log,
+            running: GroupMap::default(),
+            removing: BTreeSet::new(),
+            writes: writes::Writes::default(),
+            staged: Payload::None,
+            transfers_begun: 0,
+            apply_window_bytes,
+            directives: VecDeque::new(),
+        }
+    }
+
+    /// The consensus core.
+    #[inline]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The log, including writes that are not durable yet.
+    #[inline]
+    pub fn log(&self) -> &LogIndex {
+        &self.log
+    }
+
+    /// See [`Node::set_routes`].
+    pub fn set_routes(&mut self, id: GroupId, routes: Routes) {
+        self.node.set_routes(id, routes);
+    }
+
+    /// See [`Node::set_hesitation`].
+    pub fn set_hesitation(&mut self, hesitation: Duration) {
+        self.node.set_hesitation(hesitation);
+    }
+
+    /// See [`Node::excuse_lateness`].
+    #[inline]
+    pub fn excuse_lateness(&mut self, now: Now) -> bool {
+        self.node.excuse_lateness(now)
+    }
+
+    /// The input that proposes these commands.
+    pub fn propose(&mut self, commands: Vec<Bytes>) -> Input {
+        let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
+        let bytes = commands.iter().map(|command| command.len() as u64).sum();
+        self.staged =
+            Payload::Entries(commands.into_iter().map(|command| (EntryKind::Normal, command)).collect());
+        Input::Propose(Proposal { count, bytes, payload: STAGED })
+    }
+
+    /// The input for a message. `from` is its peer, if the transport knows that.
+    ///
+    /// # Errors
+    /// If it must be dropped.
+    pub fn receive(
+        &mut self,
+        from: Option<PeerId>,
+        id: GroupId,
+        message: Message,
+        payload: Payload,
+    ) -> Result<Input, Rejection> {
+        if from.is_some_and(|peer| !self.node.may_speak_for(peer, id, message.from)) {
+            return Err(Rejection::WrongSender);
+        }
+        if let (Body::Append(append), Payload::Entries(entries)) = (&message.body, &payload)
+            && !self.log.fits(id, &append.entries, entries.iter().map(|(_, command)| command))
+        {
+            return Err(Rejection::WrongRepair);
+        }
+        let name = (!matches!(payload, Payload::None)).then_some(STAGED);
+        self.staged = payload;
+        Ok(Input::Message { message, payload: name })
+    }
+
+    /// Gives the core an input.
+    #[inline]
+    pub fn handle(&mut self, now: Now, input: NodeInput) {
+        self.node.handle(now, input);
+    }
+
+    /// The core's next output.
+    #[inline]
+    pub fn next_output(&mut self) -> Option<NodeOutput> {
+        self.node.poll_output()
+    }
+
+    /// Acts on an output of the core. Returns those about requests, roles, commits and snapshots to build.
+    #[inline]
+    pub fn process(&mut self, output: NodeOutput) -> Option<(GroupId, Output)> {
+        match output {
+            NodeOutput::Send { peer, message } => self.send(peer, message),
+            NodeOutput::Pulse { peer, pulse } => self.directives.push_back(Directive::Pulse(peer, pulse)),
+            NodeOutput::Group { group, output: Output::Write(plan) } => self.write(group, plan),
+            NodeOutput::Group { group, output: Output::Purge(meta) } => self.purge(group, *meta),
+            NodeOutput::Group { group, output: Output::StoreChunk { chunk, .. } } => {
+                self.store_chunk(group, &chunk);
+            }
+            NodeOutput::Group { group, output } => return Some((group, output)),
+        }
+        None
+    }
+
+    /// The oldest directive that was not taken yet.
+    #[inline]
+    pub fn next_directive(&mut self) -> Option<Directive> {
+        self.directives.pop_front()
+    }
+
+    /// Takes the result of a [`Directive::ReadEntries`].
+    pub fn entries_read(
+        &mut self,
+        id: GroupId,
+        purpose: ReadPurpose,
+        entries: Result<Vec<Entry>, ReadError>,
+    ) {
+        match purpose {
+            ReadPurpose::Apply => self.fetched(id, entries),
+            ReadPurpose::Send(peer) => self.payload_read(id, peer, entries.ok().map(outbox::payload_of)),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The errors of a service's requests.
+
+use alloc::string::String;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Why a request has no result. A command with a client's id may be retried after any of them.
+// Variants are part of the wire and snapshot formats: add new ones at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ServiceError {
+    /// It timed out or the replica stopped, and it may or may not take effect.
+    Unknown,
+    /// No effect: no leader took it in time.
+    Unavailable,
+    /// No effect: too much is in flight.
+    Busy,
+    /// No effect: the group does not run on this member.
+    NotHere,
+    /// No effect, for this reason.
+    Refused(String),
+    /// The session no longer knows this command's outcome. This attempt had no effect; an earlier one may have.
+    Expired,
+    /// No effect: the client has used this sequence number for another command.
+    SequenceReused,
+    /// The group has no room for another client until a session expires. Retry with the same id, as after `Unknown`.
+    TooManySessions,
+    /// The command was applied, but its reply cannot be delivered for this reason.
+    BadReply(String),
+}
+
+impl fmt::Display for ServiceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unknown => "unknown outcome: the request may or may not take effect",
+            Self::Unavailable => "no leader took the request in time; retry, or ask another member",
+            Self::Busy => "busy; retry after a pause",
+            Self::NotHere => "the group does not run on this member; ask another one",
+            Self::Refused(reason) => reason,
+            Self::Expired => {
+                "the session has forgotten this sequence number; check the state, and go on with a higher one"
+            }
+            Self::SequenceReused => "this sequence number was used for another command; use a higher one",
+            Self::TooManySessions => {
+                "too many client sessions; retry later, reuse client names, or raise sessions_max"
+            }
+            Self::BadReply(reason) => {
+                return write!(f, "the command was applied, but its reply cannot be delivered: {reason}");
+            }
+        })
+    }
+}
+
+impl core::error::Error for ServiceError {}

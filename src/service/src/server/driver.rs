@@ -1,0 +1,152 @@
+//! The task that owns a [`Service`] and carries out its outputs. It decides nothing.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kotoba_host::{Event, ReplicaId, Response, SharedStorage, StateMachine};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::{JoinError, JoinSet},
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    ServerEvent,
+    transport::{Inbound, REPORT_PAUSE, Transport},
+};
+use crate::{Output, Service, ServiceError, ServiceMachine};
+
+/// The capacity of each input channel, and so the most that one turn takes from it.
+pub(super) const QUEUE_LENGTH: usize = 1024;
+
+pub(super) type Core<M> = Service<M, Responder<<M as StateMachine>::Reply>>;
+pub(super) type Call<M> = Box<dyn FnOnce(&mut Core<M>) + Send>;
+
+pub(super) enum Responder<R> {
+    Reply(oneshot::Sender<Result<Response<R>, ServiceError>>),
+    Done(oneshot::Sender<Result<(), ServiceError>>),
+}
+
+pub(super) struct Driver<M: ServiceMachine> {
+    pub(super) service: Core<M>,
+    pub(super) storage: SharedStorage,
+    pub(super) transport: Transport,
+    pub(super) epoch: Instant,
+    pub(super) on_event: Arc<dyn Fn(&ServerEvent) + Send + Sync>,
+    /// The first failure. It is dropped last, which tells that the directory and the port are free.
+    pub(super) failure: watch::Sender<Option<String>>,
+    /// Each task returns the call that completes it.
+    pub(super) tasks: JoinSet<Call<M>>,
+    /// Each member's newest stream.
+    pub(super) streams: BTreeMap<ReplicaId, u64>,
+    pub(super) next_report: Instant,
+}
+
+impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Driver<M> {
+    pub(super) async fn run(
+        mut self,
+        mut calls: mpsc::Receiver<Call<M>>,
+        mut inbound: mpsc::Receiver<Inbound>,
+    ) {
+        let mut timer = Box::pin(sleep_until(self.epoch));
+        while !self.service.is_shut_down {
+            let now = Instant::now();
+            let timeout = self.service.timeout(now - self.epoch);
+            // Waking early costs less than moving the timer in each turn.
+            if timer.is_elapsed() || now + timeout < timer.deadline() {
+                timer.as_mut().reset(now + timeout);
+            }
+            tokio::select! {
+                biased;
+                call = calls.recv() => call.unwrap_or_else(|| Box::new(Service::shut_down))(&mut self.service),
+                Some(done) = self.tasks.join_next() => self.complete(done),
+                Some(packet) = inbound.recv() => self.receive(packet),
+                () = &mut timer => {}
+                () = async {}, if timeout.is_zero() => {}
+            }
+            // Other tasks add to this turn's batch, and send the last turn's packets.
+            tokio::task::yield_now().await;
+            (0..QUEUE_LENGTH).map_while(|_| inbound.try_recv().ok()).for_each(|packet| self.receive(packet));
+            (0..QUEUE_LENGTH).map_while(|_| calls.try_recv().ok()).for_each(|call| call(&mut self.service));
+            while let Some(done) = self.tasks.try_join_next() {
+                self.complete(done);
+            }
+            while let Some(output) = self.service.poll(self.epoch.elapsed()) {
+                self.carry_out(output);
+            }
+        }
+        drop((calls, inbound));
+        self.transport.close().await;
+        while self.tasks.join_next().await.is_some() {}
+        drop((self.service, self.storage));
+        drop(self.failure);
+    }
+
+    fn complete(&mut self, done: Result<Call<M>, JoinError>) {
+        match done {
+            Ok(call) => call(&mut self.service),
+            Err(error) => {
+                self.fail(format!("a storage task has failed: {error}; next: restart"));
+                self.service.shut_down();
+            }
+        }
+    }
+
+    fn fail(&self, reason: String) {
+        self.failure.send_modify(|first| _ = first.get_or_insert(reason));
+    }
+
+    fn receive(&mut self, (stream, packet): Inbound) {
+        match packet.map(|packet| self.service.receive(packet)) {
+            Some(Ok(from)) => {
+                let newest = self.streams.entry(from).or_default();
+                *newest = stream.max(*newest);
+            }
+            Some(Err(error)) if self.next_report <= Instant::now() => {
+                self.next_report = Instant::now() + REPORT_PAUSE;
+                (self.on_event)(&ServerEvent::BadPacket(error));
+            }
+            Some(Err(_)) => {}
+            None => self
+                .streams
+                .extract_if(.., |_, newest| *newest == stream)
+                .for_each(|(id, _)| self.service.disconnected(id)),
+        }
+    }
+
+    fn carry_out(&mut self, output: Output<M, Responder<M::Reply>>) {
+        match output {
+            Output::Send { to, packet } => {
+                if let Some(address) = self.service.address(to) {
+                    self.transport.send(to, address, packet);
+                }
+            }
+            Output::Task(task) => {
+                let storage = self.storage.clone();
+                self.spawn(move || storage.run(task), Service::complete);
+            }
+            Output::Apply(task) => self.spawn(|| task.run(), Service::complete_apply),
+            Output::Reply { tag: Responder::Reply(to), result } => _ = to.send(result),
+            Output::Done { tag: Responder::Done(to), result } => _ = to.send(result),
+            Output::Reply { .. } | Output::Done { .. } => {
+                unreachable!("a request ends with its own kind of output")
+            }
+            Output::Event(event) => {
+                if let Event::Failed(..) = *event {
+                    self.fail(event.to_string());
+                }
+                (self.on_event)(&ServerEvent::Host(*event));
+            }
+        }
+    }
+
+    fn spawn<C: Send + 'static>(
+        &mut self,
+        work: impl FnOnce() -> C + Send + 'static,
+        complete: fn(&mut Core<M>, C),
+    ) {
+        self.tasks.spawn_blocking(move || {
+            let completion = work();
+            Box::new(move |service| complete(service, completion))
+        });
+    }
+}

@@ -1,0 +1,84 @@
+//! The settings of one member of a service.
+
+use alloc::{collections::BTreeMap, string::String};
+use core::time::Duration;
+
+use kotoba_host::{ApplyMode, Config, ReplicaId, Start, StartError};
+
+/// The low bits of a service's cluster id. Its entries and snapshots differ from a plain host's, so each must refuse the other's data.
+const CLUSTER_MARK: u16 = 0x5e4c;
+
+/// The settings of one member. Begin with [`Settings::new`], then change fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// This member, in all its groups. Never reuse the id of one whose data is lost.
+    pub id: ReplicaId,
+    /// This member's address and those of the first members. Later and changed ones are learned and stored.
+    pub addresses: BTreeMap<ReplicaId, String>,
+    /// Timing, limits and storage. By default commands are applied in the background, and alarms are raised after 3 s.
+    pub host: Config,
+    /// An idle client's replies are kept for at least this long. Default: 10 minutes.
+    pub session_timeout: Duration,
+    /// A sequence number expires when its client uses one that is higher by this much. Default: 16.
+    pub session_window: u64,
+    /// Clients that a group remembers, expired ones included. Default: 65,536.
+    pub sessions_max: u64,
+    /// Pending requests of this member. Default: 65,536.
+    pub requests_max: usize,
+    /// While its pending commands have more bytes, it takes no more. Default: 64 MiB.
+    pub request_bytes_max: usize,
+}
+
+impl Settings {
+    /// The defaults, for a member of the cluster with this name.
+    #[must_use]
+    pub fn new(
+        cluster: &str,
+        id: ReplicaId,
+        addresses: impl IntoIterator<Item = (ReplicaId, String)>,
+    ) -> Self {
+        let mut host = Config::new(cluster);
+        host.cluster.0 = host.cluster.0 << u16::BITS | u64::from(CLUSTER_MARK);
+        (host.apply_mode, host.alarm_after) =
+            (ApplyMode::Background { backlog: 4096 }, Some(Duration::from_secs(3)));
+        Self {
+            id,
+            addresses: addresses.into_iter().collect(),
+            host,
+            session_timeout: Duration::from_secs(600),
+            session_window: 16,
+            sessions_max: 1 << 16,
+            requests_max: 1 << 16,
+            request_bytes_max: 64 << 20,
+        }
+    }
+
+    /// The start of a new group whose voters are all in [`addresses`](Self::addresses).
+    #[must_use]
+    pub fn bootstrap(&self) -> Start {
+        Start::Bootstrap(self.addresses.keys().copied().collect())
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), StartError> {
+        let rules = [
+            (
+                self.host.cluster.0 as u16 == CLUSTER_MARK,
+                "host.cluster must come from Settings::new; change fields of `host`, do not replace it",
+            ),
+            (
+                self.host.timing.election <= Duration::from_secs(3600),
+                "host.timing.election must not exceed an hour",
+            ),
+            (self.addresses.contains_key(&self.id), "addresses must include this member's"),
+            (
+                self.session_timeout / 2 >= self.host.request_timeout,
+                "session_timeout must be at least twice host.request_timeout",
+            ),
+            (self.session_window > 0, "session_window must not be zero"),
+            (self.sessions_max > 0, "sessions_max must not be zero"),
+            (self.requests_max > 0, "requests_max must not be zero"),
+        ];
+        rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, rule)| Err(StartError::Config(rule)))
+    }
+}

@@ -1,0 +1,228 @@
+//! Servers on real ports and files. The simulator's machine `services` has the protocol under faults.
+
+use std::{fs, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
+
+use kotoba_db_cluster_service::*;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use tempfile::TempDir;
+use tokio::{sync::mpsc, time::sleep};
+
+/// Counts the bytes of its commands.
+struct Sum(usize);
+
+impl StateMachine for Sum {
+    type Query = ();
+    type Reply = usize;
+    type Snapshot = Serialized<usize>;
+
+    fn apply(&mut self, _: Position, command: &Bytes) -> usize {
+        assert_ne!(command, "panic");
+        self.0 += command.len();
+        self.0
+    }
+
+    fn query(&self, (): &()) -> usize {
+        self.0
+    }
+
+    fn snapshot(&self) -> Serialized<usize> {
+        Serialized(self.0)
+    }
+
+    fn restore(&mut self, snapshot: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        deserialize(snapshot).map(|sum| self.0 = sum)
+    }
+}
+
+struct Site {
+    directory: TempDir,
+    addresses: Vec<String>,
+    founders: u64,
+}
+
+impl Site {
+    /// Each test has its own ports from `base` on, below those that the system hands out.
+    fn new(base: u16, founders: u64) -> Self {
+        let free =
+            (base..).map(|port| format!("127.0.0.1:{port}")).filter(|it| TcpListener::bind(it).is_ok());
+        Self { directory: TempDir::new().unwrap(), addresses: free.take(8).collect(), founders }
+    }
+
+    fn config(&self, id: u64) -> ServerConfig {
+        let members =
+            (1..=self.founders).chain([id]).map(|id| (ReplicaId(id), self.addresses[id as usize].clone()));
+        let mut settings = Settings::new("test", ReplicaId(id), members);
+        (settings.host.segment_bytes, settings.host.request_timeout) = (1 << 20, Duration::from_secs(60));
+        let mut config = ServerConfig::new(settings, self.directory.path().join(id.to_string()));
+        config.on_event = Arc::new(|_| {});
+        config
+    }
+
+    async fn found(&self, security: &Security) -> Vec<Server<Sum>> {
+        let mut servers = Vec::new();
+        for mut config in (1..=self.founders).map(|id| self.config(id)) {
+            config.security = security.clone();
+            servers.push(Server::start(config.clone(), config.settings.bootstrap(), Sum(0)).await.unwrap());
+        }
+        servers
+    }
+
+    /// An authority, a certificate and its key, as Windows saves text.
+    fn certificates(&self, name: &str) -> [PathBuf; 3] {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let (ca, key) = (
+            CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
+            KeyPair::generate().unwrap(),
+        );
+        let certificate = CertificateParams::new(["127.0.0.1".into()]).unwrap().signed_by(&key, &ca).unwrap();
+        [("ca", ca.pem()), ("crt", certificate.pem()), ("key", key.serialize_pem())].map(
+            |(extension, text)| {
+                let path = self.directory.path().join(name).with_extension(extension);
+                fs::write(&path, format!("\u{feff}{}", text.replace('\n', " \r\n"))).unwrap();
+                path
+            },
+        )
+    }
+}
+
+#[tokio::test]
+async fn three_members_with_tls_become_five_and_refuse_strangers() {
+    let site = Site::new(17_100, 3);
+    let [ca, certificate, key] = site.certificates("own");
+    let tls = Security::Tls { ca: ca.clone(), certificate, key };
+    let mut servers = site.found(&tls).await;
+    let first = servers[0].propose_once("client", 1, vec![0; 5 << 20]).await.unwrap();
+    for id in [4, 5] {
+        let mut config = site.config(id);
+        config.security = tls.clone();
+        servers.push(Server::start(config, Start::Join, Sum(0)).await.unwrap());
+        servers[id as usize - 3]
+            .change(Change::AddVoter(ReplicaId(id), site.addresses[id as usize].clone()))
+            .await
+            .unwrap();
+    }
+    servers[1].change(Change::TransferLeadership(Some(ReplicaId(1)))).await.unwrap();
+    servers[4].change(Change::Remove(ReplicaId(1))).await.unwrap();
+    servers.remove(0).shut_down().await;
+    assert_eq!(servers[3].propose_once("client", 1, vec![0; 5 << 20]).await.unwrap(), first);
+    for (count, server) in (1..).zip(&servers) {
+        assert_eq!(server.propose("x").await.unwrap().value, first.value + count);
+        assert_eq!(servers[count % 4].read(()).await.unwrap().value, first.value + count);
+    }
+
+    let [_, certificate, key] = site.certificates("foreign");
+    for (id, security) in [(6, Security::Loopback), (7, Security::Tls { ca, certificate, key })] {
+        let (mut config, (events, mut seen)) = (site.config(id), mpsc::unbounded_channel());
+        (config.security, config.on_event) =
+            (security, Arc::new(move |event: &ServerEvent| _ = events.send(event.clone())));
+        let _stranger = Server::start(config, Start::Join, Sum(0)).await.unwrap();
+        let refused = async {
+            while !matches!(seen.recv().await.unwrap(), ServerEvent::Unreachable(ReplicaId(2), _)) {}
+        };
+        tokio::time::timeout(Duration::from_secs(60), refused).await.unwrap();
+        assert_eq!(servers[0].address(ReplicaId(id)).await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_survivor_becomes_a_new_cluster_beside_the_old_majority() {
+    let site = Site::new(17_200, 3);
+    let servers = site.found(&Security::Loopback).await;
+    let first = servers[0].propose_once("client", 1, "one").await.unwrap();
+    servers[0].read(()).await.unwrap();
+    servers[0].shut_down().await;
+    assert_eq!(servers[0].propose("late").await, Err(ServiceError::NotHere));
+
+    let (old, mut new) = (site.config(1), site.config(1));
+    new.directory.set_file_name("recovered");
+    new.settings = Settings::new("recovered", ReplicaId(1), old.settings.addresses.clone());
+    let mut survivor =
+        Survivor::open(&old.settings.host, PeerId(1), Disks::directory(&old.directory).unwrap()).unwrap();
+    let mut recover = |config: &ServerConfig, group| {
+        let target = Disks::directory(&new.directory).unwrap();
+        survivor
+            .danger_recover(&config.settings.host, &[(GroupId(group), ReplicaId(1))], target)
+            .map(drop)
+            .map_err(|it| it.to_string())
+    };
+    assert!(recover(&old, 1).unwrap_err().contains("new name"));
+    assert!(recover(&new, 2).unwrap_err().contains("no such group"));
+    assert!(recover(&new, 1).unwrap_err().contains("must be empty"));
+    assert!(Server::<Sum>::open(new.clone()).await.unwrap_err().to_string().contains("unfinished recovery"));
+    fs::remove_dir_all(&new.directory).unwrap();
+    recover(&new, 1).unwrap();
+
+    let recovered = Server::start(new, Start::Resume, Sum(0)).await.unwrap();
+    assert_eq!(servers[1].propose("elsewhere").await.unwrap().value, 12);
+    assert_eq!(recovered.propose_once("client", 1, "one").await.unwrap(), first);
+    assert_eq!(recovered.propose("two").await.unwrap().value, 6);
+}
+
+#[tokio::test]
+async fn a_bad_start_names_its_cause_and_frees_the_port_and_the_directory() {
+    let site = Site::new(17_300, 1);
+    type Mistake = fn(&mut ServerConfig);
+    let mistakes: [(Mistake, &str); 9] = [
+        (|_| {}, "log is missing"),
+        (|it| it.settings.id = ReplicaId(9), "must include this member's"),
+        (|it| _ = it.settings.addresses.insert(ReplicaId(2), "localhost".into()), "host:port"),
+        (|it| it.listen = Some("0.0.0.0:0".into()), "not a loopback address"),
+        (|it| it.settings.host = kotoba_host::Config::new("test"), "do not replace"),
+        (|it| it.settings.host = Settings::new("other", ReplicaId(1), []).host, "another cluster"),
+        (|it| _ = it.settings.addresses.insert(ReplicaId(1), "0.0.0.0:17399".into()), "wildcard"),
+        (|it| it.settings.session_timeout = Duration::ZERO, "session_timeout"),
+        (
+            |it| {
+                it.security =
+                    Security::Tls { ca: "Cargo.toml".into(), certificate: "c".into(), key: "k".into() }
+            },
+            "Cargo.toml is not a PEM",
+        ),
+    ];
+    for (mistake, expected) in mistakes {
+        let mut config = site.config(1);
+        mistake(&mut config);
+        let error = Server::start(config, Start::Resume, Sum(0)).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert_eq!(site.found(&Security::Loopback).await[0].read(()).await.unwrap().value, 0);
+}
+
+#[tokio::test]
+async fn bad_requests_are_refused_and_a_panic_stops_only_its_group() {
+    let site = Site::new(17_400, 1);
+    let server = site.found(&Security::Loopback).await.remove(0);
+    for (client, sequence, bytes) in
+        [("", 1, 1), (&"x".repeat(257), 1, 1), ("client", u64::MAX, 1), ("client", 1, 32 << 20)]
+    {
+        assert!(matches!(
+            server.propose_once(client, sequence, vec![0; bytes]).await,
+            Err(ServiceError::Refused(_))
+        ));
+    }
+    for change in [
+        Change::Remove(ReplicaId(1)),
+        Change::AddLearner(ReplicaId(1), site.addresses[1].clone()),
+        Change::AddVoter(ReplicaId(2), "no port".into()),
+        Change::TransferLeadership(None),
+    ] {
+        assert!(matches!(server.change(change).await, Err(ServiceError::Refused(_))));
+    }
+    let other = server.group(GroupId(2));
+    assert_eq!(other.read(()).await, Err(ServiceError::NotHere));
+    server.add_group(GroupId(2), site.config(1).settings.bootstrap(), Sum(0)).await.unwrap();
+    assert_eq!(other.propose("panic").await, Err(ServiceError::Unknown));
+    assert!(server.failure().await.to_string().contains("panicked"));
+    server.remove_group(GroupId(2)).await.unwrap();
+    assert_eq!(server.propose("x").await.unwrap().value, 1);
+
+    drop((server, other));
+    for _ in 0..6000 {
+        if Disks::directory(site.config(1).directory).is_ok() {
+            return;
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+    panic!("a dropped server keeps its directory");
+}
