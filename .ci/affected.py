@@ -20,6 +20,8 @@ FACADE = "kotoba-db-cluster"
 LEAVES = {"tests", "examples", "corpus", "seeds"}
 # Files outside of a package that it compiles or its tests read.
 READERS = {
+    "docs/embedding.md": f"{FACADE}-service",
+    "docs/host.md": f"{FACADE}-service",
     "docs/errors/": f"{FACADE}-rpc",
     "docs/functions.md": f"{FACADE}-query",
     "docs/histories.md": "kotoba-sim",

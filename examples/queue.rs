@@ -1,4 +1,5 @@
 //! A replicated queue: `queue ID PORT DIRECTORY bootstrap|resume`. Members use port `PORT + ID`, and clients `PORT + 20 + ID`.
+#![allow(clippy::wildcard_imports, reason = "as in the guide")]
 
 use kotoba_db_cluster::service::*;
 use std::{collections::VecDeque, env, error::Error};

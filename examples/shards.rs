@@ -9,7 +9,9 @@ mod store;
 
 use std::{collections::VecDeque, net::TcpListener, path::Path, sync::Arc, time::Duration};
 
-use kotoba_db_cluster::service::*;
+use kotoba_db_cluster::service::{
+    Bytes, GroupId, ReplicaId, Server, ServerConfig, ServiceError, Settings, Start,
+};
 use store::Store;
 use tokio::{sync::watch, time::sleep};
 

@@ -94,6 +94,7 @@ fn commits_beside(bolt: &[String], statements: &[&str], rivals: &[&str]) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn a_write_conflicts_at_the_boundary_of_a_predicate_and_not_beside_it() {
     // A statement, a write that is independent of it, and a twin that changes its result.
     let cases = [
@@ -294,6 +295,7 @@ async fn a_commit_that_writes_one_partition_takes_no_locks_wherever_it_has_read(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn batches_stream_their_input_from_the_first_snapshot() {
     let (cluster, bolt) = start(1, 4, &["--statement-memory=4MiB"]).await;
     let mut driver = driver(&bolt[0]);

@@ -178,6 +178,7 @@ async fn a_node_without_votes_holds_everything_and_a_drained_one_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn nodes_killed_while_partitions_move_go_on_where_they_were() {
     let mut draws = Draws::new();
     let mut cluster = Cluster::start(32).await;

@@ -58,6 +58,7 @@ fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn five_nodes_with_any_memory_give_the_answers_of_the_store() {
     // No projection; all of it; no room for the texts; no room at all.
     let sizes = ["0", "64MiB", "180KiB", "8KiB", "64MiB"].map(|size| format!("--projection-memory={size}"));

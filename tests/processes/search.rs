@@ -73,6 +73,7 @@ fn index_files(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn searches_equal_scans_and_find_each_acknowledged_write_while_leaders_die() {
     let (mut cluster, client) = start().await;
     let writer = client.clone();

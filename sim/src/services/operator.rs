@@ -86,7 +86,7 @@ impl<W: ServiceWorkload> World<W> {
             (Intent::AddGroup | Intent::RemoveGroup, Err(_))
                 if member.process.as_ref().is_some_and(|it| it.is_doomed) => {}
             (Intent::Change(Change::TransferLeadership(_)), Ok(())) => {
-                self.situations.count(Situation::HandedOver)
+                self.situations.count(Situation::HandedOver);
             }
             (Intent::Change(_), Ok(())) => self.situations.count(Situation::MembersChanged),
             (Intent::Change(_), Err(_)) => {}

@@ -201,7 +201,7 @@ impl<W: ServiceWorkload> World<W> {
         [0, spare].into_iter().chain((spare > 3).then_some(1)).try_for_each(|node| self.start(node))?;
         for group in self.groups.clone() {
             self.insist(0, |world| {
-                world.change(0, group, Change::AddVoter(id_of(spare), world.address(spare)))
+                world.change(0, group, Change::AddVoter(id_of(spare), world.address(spare)));
             })?;
         }
         self.check_service()

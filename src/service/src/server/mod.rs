@@ -37,10 +37,11 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     /// # Errors
     /// Those of [`open`](Self::open), or if the replica's data is missing or beyond repair.
     pub async fn start(config: ServerConfig, start: Start, machine: M) -> Result<Self, ServerError> {
+        let directory = config.directory.clone();
         let server = Self::open(config).await?;
         if let Err(error) = server.add_group(server.group, start, machine).await {
             server.shut_down().await;
-            return Err(ServerError::Replica(error.to_string()));
+            return Err(ServerError::Replica(format!("{}: {error}", directory.display())));
         }
         Ok(server)
     }

@@ -40,6 +40,8 @@ use tower::service_fn;
 use super::{Security, ServerConfig, ServerError, ServerEvent};
 
 const PATH: &str = "/kotoba.service.v1.Member/Send";
+const UNREACHABLE_ADVICE: &str =
+    "if it runs, check that both use TLS or neither, and that certificates allow serverAuth and clientAuth";
 /// Further packets for a member are dropped.
 const QUEUE_BYTES_MAX: usize = 2 * PACKET_BYTES_MAX;
 const WINDOW_BYTES: u32 = 8 << 20;
@@ -174,7 +176,10 @@ impl Transport {
             (address.to_owned(), self.tls.clone(), self.election, Arc::clone(&self.on_event));
         let task = self.tasks.spawn(async move {
             if let (Err(error), None) = (stream(&target, tls, election, packets).await, reported) {
-                on_event(&ServerEvent::Unreachable(to, format!("{target}: {}", root_cause(&*error))));
+                on_event(&ServerEvent::Unreachable(
+                    to,
+                    format!("{target}: {}; {UNREACHABLE_ADVICE}", root_cause(&*error)),
+                ));
             }
         });
         let space = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
