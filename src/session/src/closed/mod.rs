@@ -64,6 +64,8 @@ struct State {
     tightest_bound: Option<Duration>,
     /// The highest snapshot that a reader has had.
     served: Timestamp,
+    /// The latest round that had begun when a reader was served.
+    served_in: u64,
     /// Counts the rounds that have begun and ended, and names the last that a reader waits for.
     begun: u64,
     ended: u64,
@@ -119,7 +121,7 @@ impl ClosingService {
     /// The snapshot for a session or eventual transaction, if the node has one that is good enough.
     pub(super) async fn weak_snapshot(&self, options: &QueryOptions) -> Option<WeakSnapshot> {
         let Candidate { timestamp, is_closed, projection, age } = self.await_candidate(options).await?;
-        self.update(|state| state.served = state.served.max(timestamp));
+        self.update(|state| (state.served, state.served_in) = (state.served.max(timestamp), state.begun));
         self.router.handle.shared.metrics.weak_reads.inc();
         let snapshot = if is_closed {
             ReadSnapshot::admitted(timestamp, self.closed_everywhere(), Locality::Closed)
@@ -204,12 +206,14 @@ impl ClosingService {
                 age,
             })
         };
+        // No snapshot has an age before a round covers it, and the round's entries may be applied before it reaches the projection.
+        let was_served_in_round = state.begun > state.ended && state.served_in == state.begun;
         let is_usable = |candidate: &Candidate| match &candidate.projection {
             // A round is bringing it further, and a reader that waited for that would wait for the leaders.
             Some(snapshot) if snapshot.through < safe => {
                 !is_cut_off
                     && snapshot.through >= state.served
-                    && candidate.age.is_some_and(|age| age < PROJECTION_AGE_MAX)
+                    && candidate.age.map_or(was_served_in_round, |age| age < PROJECTION_AGE_MAX)
             }
             // What a projection beyond the safe timestamp lacks, only the leaders can serve.
             Some(snapshot) => candidate.is_closed || !is_cut_off || snapshot.projection.is_complete(),
