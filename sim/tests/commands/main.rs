@@ -77,12 +77,13 @@ fn every_part_runs_within_any_budget() {
         "upgrades",
         "transactions",
         "cypher",
+        "services",
         "madsim transactions",
         "madsim operations",
     ] {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 28 of 28 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 30 of 30 parts"), "{text}");
 }
 
 #[test]
