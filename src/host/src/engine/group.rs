@@ -5,7 +5,8 @@ use alloc::{boxed::Box, vec::Vec};
 use kotoba_consensus::raft::{Position, ReplicaId};
 
 use super::{
-    apply::Applying, checkpoint::Snapshots, install::Received, membership::Changes, requests::Requests,
+    apply::Applying, checkpoint::Snapshots, membership::Changes, requests::Requests,
+    snapshot_transfer::Received,
 };
 use crate::{StateMachine, pacing::BatchSize};
 

@@ -10,12 +10,12 @@
 mod apply;
 mod checkpoint;
 mod group;
-mod install;
 mod lifecycle;
 mod membership;
 mod recovery;
 mod requests;
 mod routing;
+mod snapshot_transfer;
 mod writes;
 
 use alloc::{
@@ -271,7 +271,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     pub fn process(&mut self, now: Now, output: NodeOutput) {
         match &output {
             NodeOutput::Send { message, .. } => {
-                if let Some((receiver, bytes)) = install::snapshot_transfer(&message.message) {
+                if let Some((receiver, bytes)) = snapshot_transfer::receiver_and_size(&message.message) {
                     known(&mut self.groups, message.group).snapshots.receivers.insert(receiver, bytes);
                 }
             }

@@ -1,4 +1,4 @@
-//! Carrying out what the core wants.
+//! The core's outputs that the replica set leaves to the driver: requests, roles, faults and snapshots to build.
 
 use kotoba_consensus::{
     multiraft::NodeOutput,

@@ -1,7 +1,8 @@
 //! Snapshots on disk: built from views of the state, sent and stored in chunks, installed.
 //!
 //! Two threads per node do all of it in order, apart from the driver loop and the applier: one builds and checks whole
-//! snapshots, which may take long, the other reads and stores parts of them. A snapshot being received is one file under
+//! snapshots, which may take long, the other reads and stores their chunks, and reads uncached log entries.
+//! A snapshot being received is one file under
 //! the name of its group and position. Its last chunk is reported stored only when all of it was found sound and is on
 //! disk: what the log counts on from then on must be installable, also after a crash.
 

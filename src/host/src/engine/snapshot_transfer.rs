@@ -33,7 +33,7 @@ impl Received {
 }
 
 /// The receiver and the size of the snapshot that a message sends, or has a follower send.
-pub(super) fn snapshot_transfer(message: &Message) -> Option<(ReplicaId, u64)> {
+pub(super) fn receiver_and_size(message: &Message) -> Option<(ReplicaId, u64)> {
     match &message.body {
         Body::SnapshotChunk(chunk) => Some((message.to, chunk.snapshot.bytes)),
         Body::Delegate(delegate) => match &**delegate {
