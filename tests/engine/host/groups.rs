@@ -114,6 +114,10 @@ fn a_damaged_command_of_one_group_does_not_keep_new_groups_out() {
     run(&mut opened);
     let mut disks = opened.1.close().unwrap();
     damage(&mut disks.log, &[7; 64]);
+    let (host, _): Opened =
+        Host::open(config(), PeerId(1), vec![routed(4, 1)], disks.clone(), Duration::ZERO).unwrap();
+    assert!(host.replica(GroupId(4)).is_some());
+
     let mut opened = open(disks);
     opened.0.add_group(routed(4, 1)).unwrap();
     assert_eq!(run(&mut opened).1, ["g2 failed"]);

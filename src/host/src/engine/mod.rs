@@ -33,7 +33,7 @@ use kotoba_consensus::{
         WriteToken,
     },
 };
-use kotoba_storage::wal::{LogIndex, ReadError};
+use kotoba_storage::wal::LogIndex;
 
 pub(crate) use self::recovery::open_disks;
 pub use self::{
@@ -50,7 +50,7 @@ pub use super::{
     replicas::{ReadPurpose, Retention},
     storage::{
         FileName, FileWriter, LogJob, LogOutcome, Origin, Outcome, Progress, SnapshotFile, SnapshotJob,
-        SnapshotOutcome,
+        SnapshotOutcome, guarded,
     },
 };
 
@@ -217,13 +217,6 @@ impl<M: StateMachine, T> Engine<M, T> {
             }
             Outcome::Log(LogOutcome::NotWritten(writes, error)) => self.not_written(now, writes, &error),
             Outcome::Log(LogOutcome::Read(id, purpose, entries)) => {
-                if let (ReadPurpose::Send(_), Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_)))) =
-                    (purpose, &entries)
-                {
-                    // Once the entry is compacted away, the follower gets a snapshot instead.
-                    self.effects.warn(id, alloc::format!("{error}; compacting the log"));
-                    self.compact_all(id);
-                }
                 self.replicas.entries_read(id, purpose, entries);
             }
             Outcome::Snapshot(id, SnapshotOutcome::Recovered(machine, state)) => {
@@ -320,6 +313,10 @@ impl<M: StateMachine, T> Engine<M, T> {
                     self.effects.step(Step::ChunksStored(id, position, offset));
                 }
                 Directive::Restore(id, _) => self.restore(id),
+                Directive::Compact(id, error) => {
+                    self.effects.warn(id, alloc::format!("{error}; compacting the log"));
+                    self.compact_all(id);
+                }
                 Directive::Purged(id, start) => {
                     let group = known(&mut self.groups, id);
                     if group.witness {

@@ -8,14 +8,14 @@ use alloc::{
 use kotoba_consensus::raft::{Now, PeerId, Restored};
 use kotoba_storage::{
     disk::AppendDisk,
-    wal::{DamageKind, GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
+    wal::{GroupWrite, LogId, LogIndex, RecoveredGroup, Recovery, WalOptions, WalWriter},
 };
 
 use super::{Effects, Engine, Origin, Staged, lifecycle::Registry, writes::Writes};
 use crate::{
     ClusterId, Config, Disks, GroupConfig, LogStore, ReplicaError, SnapshotStore, StartError, StateMachine,
     Storage,
-    replicas::{ReplicaSet, configurations, has_no_trace},
+    replicas::{ReplicaSet, configurations, finish_removals, has_no_trace, lost_records, removal},
     storage::{Checkpoints, Listing},
 };
 
@@ -52,7 +52,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
         logs: BTreeMap::new(),
         files: listing.files,
         tombstones: listing.removed,
-        damage: log.damage.iter().find(|it| !matches!(it.kind, DamageKind::Entries { .. })).copied(),
+        damage: lost_records(&log),
         cleared: BTreeSet::new(),
         owners: BTreeMap::new(),
         starting: BTreeMap::new(),
@@ -107,14 +107,10 @@ pub(crate) fn open_disks<D: AppendDisk>(
         ));
     }
     if !listing.removing.is_empty() {
-        let removals =
-            listing.removing.iter().map(|it| GroupWrite { remove: true, ..GroupWrite::of(it.group) });
-        writer.write(&removals.collect::<Vec<_>>()).map_err(StartError::Write)?;
+        let removals: Vec<_> = listing.removing.iter().map(|it| removal(it.group)).collect();
+        finish_removals(&mut writer, &mut log, &removals).map_err(StartError::Write)?;
         listing.removing.iter().try_for_each(|it| it.finish(snapshots)).map_err(StartError::Disk)?;
         listing = Listing::read(snapshots).map_err(StartError::Disk)?;
-        // The write may have moved other groups' entries.
-        let disk = writer.close().map_err(StartError::Write)?;
-        (writer, log) = WalWriter::open(disk, log_options(config, peer)).map_err(StartError::Log)?;
     }
     Ok((writer, log, listing))
 }

@@ -9,7 +9,10 @@ use kotoba_consensus::{
     multiraft::Routes,
     raft::{Configuration, GroupId, Index, Now, Replica, Restored, Settings},
 };
-use kotoba_storage::wal::{GroupWrite, RecoveredGroup, Recovery};
+use kotoba_storage::{
+    disk::AppendDisk,
+    wal::{Damage, DamageKind, GroupWrite, RecoveredGroup, Recovery, WalWriter, WriteError, WriteReceipt},
+};
 
 use super::{Directive, ReplicaSet, Running, apply::ApplyQueue, writes::Continuation};
 use crate::ReplicaError;
@@ -29,7 +32,37 @@ pub struct StoredReplica<'a> {
 
 /// Whether the log proves that a group never wrote to it. Otherwise a replica that begins empty could break its promises.
 pub fn has_no_trace(log: &Recovery, id: GroupId) -> bool {
-    !log.groups.contains_key(&id) && log.damage.is_empty()
+    !log.groups.contains_key(&id) && lost_records(log).is_none()
+}
+
+/// Damage that may hide a whole group. A damaged command does not: its record names its group.
+pub(crate) fn lost_records(log: &Recovery) -> Option<Damage> {
+    log.damage.iter().find(|it| !matches!(it.kind, DamageKind::Entries { .. })).copied()
+}
+
+/// The write that takes a group out of the log.
+pub fn removal(id: GroupId) -> GroupWrite {
+    GroupWrite { remove: true, ..GroupWrite::of(id) }
+}
+
+/// Logs the [removals](removal) that a crash has interrupted, and updates `log`. Only then may their states be deleted.
+///
+/// # Errors
+/// If the write fails.
+pub fn finish_removals<D: AppendDisk>(
+    writer: &mut WalWriter<D>,
+    log: &mut Recovery,
+    removals: &[GroupWrite],
+) -> Result<WriteReceipt, WriteError> {
+    let receipt = writer.write(removals)?;
+    removals.iter().for_each(|write| _ = log.groups.remove(&write.group));
+    // The write may have moved other groups' entries.
+    for &(id, position, place) in &receipt.places {
+        if let Some(group) = log.groups.get_mut(&id) {
+            group.index.locate(position, place);
+        }
+    }
+    Ok(receipt)
 }
 
 /// Whether a state must be restored from a snapshot before the log continues it, as after an interrupted installation.
@@ -124,8 +157,7 @@ impl ReplicaSet {
     pub fn remove(&mut self, id: GroupId) {
         self.stop(id);
         self.removing.insert(id);
-        let write = GroupWrite { remove: true, ..GroupWrite::of(id) };
-        self.enqueue(write, Some(Continuation::Delete).filter(|_| !mutant!(M427)));
+        self.enqueue(removal(id), Some(Continuation::Delete).filter(|_| !mutant!(M427)));
         if mutant!(M427) {
             self.directives.push_back(Directive::Delete(id));
         }

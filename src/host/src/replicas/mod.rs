@@ -31,9 +31,10 @@ use kotoba_consensus::{
 };
 use kotoba_storage::wal::{Entry, EntryKind, LogIndex, Payload, ReadError, ReadPlan};
 
+pub(crate) use self::lifecycle::lost_records;
 pub use self::{
     install::{ChunkBatch, TransferId},
-    lifecycle::{StoredReplica, configurations, has_no_trace, needs_snapshot},
+    lifecycle::{StoredReplica, configurations, finish_removals, has_no_trace, needs_snapshot, removal},
     waiters::{AppliedWaiters, ProposalQueue},
     writes::Retention,
 };
@@ -65,6 +66,8 @@ pub enum Directive {
     ReportChunks(GroupId, Position, u64),
     /// Replace the state with the received snapshot, and call [`ReplicaSet::restored`].
     Restore(GroupId, Position),
+    /// A follower needs an unreadable entry: compact the log without retention, so that it gets a snapshot. Each attempt repeats this.
+    Compact(GroupId, Box<ReadError>),
     /// The log now begins at this position.
     Purged(GroupId, Position),
     /// A new replica's first state is durable: call [`ReplicaSet::begin`].
@@ -241,7 +244,12 @@ impl ReplicaSet {
     ) {
         match purpose {
             ReadPurpose::Apply => self.fetched(id, entries),
-            ReadPurpose::Send(peer) => self.payload_read(id, peer, entries.ok().map(outbox::payload_of)),
+            ReadPurpose::Send(peer) => {
+                if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries {
+                    self.directives.push_back(Directive::Compact(id, Box::new(error.clone())));
+                }
+                self.payload_read(id, peer, entries.ok().map(outbox::payload_of));
+            }
         }
     }
 }

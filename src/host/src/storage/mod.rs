@@ -25,8 +25,7 @@ pub use log::{LogJob, LogOutcome, LogStore, LogTask};
 #[cfg(feature = "disk")]
 pub use shared::SharedStorage;
 pub use snapshot_file::{FileName, FileWriter, SnapshotFile};
-pub(crate) use snapshots::guarded;
-pub use snapshots::{Progress, SnapshotJob, SnapshotOutcome, SnapshotStore, SnapshotTask};
+pub use snapshots::{Progress, SnapshotJob, SnapshotOutcome, SnapshotStore, SnapshotTask, guarded};
 pub use stream::{SnapshotReader, SnapshotWriter, restore_from_slice, snapshot_to_vec};
 
 use super::StateMachine;

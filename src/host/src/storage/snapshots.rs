@@ -170,7 +170,10 @@ impl<D: AppendDisk> SnapshotStore<D> {
 }
 
 /// Runs the application's code. A panic would only end a worker thread and leave the host waiting, so it becomes an error.
-pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
+///
+/// # Errors
+/// The message of its error or panic.
+pub fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
     #[cfg(feature = "std")]
     let work = || {
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {

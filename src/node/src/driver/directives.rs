@@ -58,6 +58,7 @@ impl<V: Send + 'static> Driver<V> {
                 // The job passes through each worker's queue in turn, behind the replica's other jobs.
                 Directive::Delete(group) => self.applier.send(Job::Forget { group }),
                 Directive::Failed(group, error) => self.on_replica_failed(group, &error),
+                Directive::Compact(group, _) => _ = self.housekeeping.unreadable.insert(group),
                 Directive::Purged(..) | Directive::Created(_) => {}
             }
         }

@@ -15,13 +15,13 @@ use kotoba_consensus::{
 use kotoba_graph as graph;
 use kotoba_host::{
     ReplicaError,
-    replicas::{ReplicaSet, StoredReplica, has_no_trace},
+    replicas::{ReplicaSet, StoredReplica, finish_removals, has_no_trace, removal},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
     wal::{
-        Damage, GroupWrite, OsDisk, Recovery, WalWriter,
+        Damage, OsDisk, Recovery, WalWriter,
         commits::{CommitFiles, CommitPoint, CommitPoints},
     },
 };
@@ -64,16 +64,18 @@ impl Held {
             return Ok(());
         }
         let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
-        let ended: Vec<_> =
-            recovery.groups.keys().copied().filter(|group| !living.contains_key(group)).collect();
+        let ended: Vec<_> = recovery
+            .groups
+            .keys()
+            .copied()
+            .filter(|group| !living.contains_key(group))
+            .map(removal)
+            .collect();
         if !ended.is_empty() {
-            let remove = |group: &GroupId| GroupWrite { remove: true, ..GroupWrite::of(*group) };
-            let writes: Vec<_> = ended.iter().map(remove).collect();
-            watcher::forgets(&writes);
-            let removed = writer.write(&writes);
+            watcher::forgets(&ended);
+            let removed = finish_removals(writer, recovery, &ended);
             watcher::completed(&[watcher::AT_START], &removed);
             removed?;
-            recovery.groups.retain(|group, _| living.contains_key(group));
         }
         for group in self.meta.map.groups.iter().map(|group| group.group) {
             let begins = living.get(&group).is_some_and(|id| self.begins(recovery, group, *id));

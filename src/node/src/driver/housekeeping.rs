@@ -1,6 +1,6 @@
 //! What is looked after now and then: members as the map wants them, the log's length.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 use kotoba_host::replicas::Retention;
@@ -41,6 +41,8 @@ pub(super) struct Schedule {
     lags: LagTracker,
     /// Until then the logs keep nothing for followers, because they hold erased data.
     pub(super) purges_until: Option<Instant>,
+    /// Groups whose next compaction keeps nothing for followers, because an entry is unreadable.
+    pub(super) unreadable: BTreeSet<GroupId>,
 }
 
 impl<V: Send + 'static> Driver<V> {
@@ -115,7 +117,7 @@ impl<V: Send + 'static> Driver<V> {
             if all {
                 self.housekeeping.persisted_all = newest;
             }
-            self.applier.send(Job::Persist { all });
+            self.applier.send(Job::Persist { all: all || !self.housekeeping.unreadable.is_empty() });
         }
     }
 
@@ -148,7 +150,9 @@ impl<V: Send + 'static> Driver<V> {
         let witnesses =
             self.replicas.node().groups().filter(|(group, _)| self.shared.peer.is_witness_of(*group));
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
+        let unreadable = std::mem::take(&mut self.housekeeping.unreadable);
         for &(group, index) in reached.iter().chain(&witnessed) {
+            let keep_bytes = if unreadable.contains(&group) { 0 } else { keep_bytes };
             if let Some(input) =
                 self.replicas.compact(group, index, Retention { entries: 0, keep_bytes, most_bytes })
             {
