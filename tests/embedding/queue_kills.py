@@ -20,6 +20,8 @@ MEMBERS = (1, 2, 3)
 PATIENCE = 120
 # Enough for compactions with the default settings.
 PADDING = "x" * 20_000
+# Every second one is a push: 36 MB, more than `compact_after_bytes` and `retain_bytes` together.
+ANSWERS_TO_OUTRUN_LOG = 3600
 
 
 def free_base():
@@ -103,6 +105,17 @@ def disturb(cluster, kills):
         kills -= len(victims)
 
 
+def fall_behind(cluster):
+    """Keeps a member down until it needs a snapshot."""
+    cluster.kill(3)
+    goal = cluster.answers + ANSWERS_TO_OUTRUN_LOG
+    while cluster.answers < goal:
+        cluster.await_answers()
+    cluster.start(3, "resume")
+    cluster.ask("list", [3])
+    assert "installed a snapshot" in (cluster.home / "log").read_text()
+
+
 def check(cluster, kills):
     for member in MEMBERS:
         cluster.start(member, "bootstrap")
@@ -112,6 +125,7 @@ def check(cluster, kills):
     with ThreadPoolExecutor(6) as pool:
         clients = [pool.submit(work, cluster, client, stop) for client in "abcdef"]
         try:
+            fall_behind(cluster)
             disturb(cluster, kills)
         finally:
             stop.set()

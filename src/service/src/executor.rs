@@ -137,7 +137,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         match result.map(|response| (response.index, response.value.0)) {
             Ok((index, AnswerKind::Query(value))) => {
                 self.executor.running.remove(&ticket);
-                self.finish(ticket.call.serial, Ok(Response { index, value }));
+                self.finish(ticket.call.serial, value.map(|value| Response { index, value }));
             }
             Ok((_, AnswerKind::Command(index, Ok(reply)))) => {
                 self.respond(ticket, Verdict::Done(index), &reply);

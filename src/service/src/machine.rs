@@ -5,6 +5,7 @@ use alloc::{format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use kotoba_host::{
     ApplyError, Index, Position, Snapshot, SnapshotError, SnapshotReader, SnapshotWriter, StateMachine,
+    engine::guarded,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -41,7 +42,7 @@ pub struct Answer<R>(pub(crate) AnswerKind<R>);
 
 #[derive(Debug)]
 pub(crate) enum AnswerKind<R> {
-    Query(R),
+    Query(Result<R, ServiceError>),
     /// The index of the first execution, and its encoded reply.
     Command(Index, Result<Arc<[u8]>, ServiceError>),
 }
@@ -121,8 +122,9 @@ impl<M: ServiceMachine> StateMachine for Deduplicated<M> {
         Ok(())
     }
 
+    /// A query changes nothing, so its panic fails only that read.
     fn query(&self, query: &M::Query) -> Self::Reply {
-        Answer(AnswerKind::Query(self.inner.query(query)))
+        Answer(AnswerKind::Query(guarded(|| Ok(self.inner.query(query))).map_err(ServiceError::Refused)))
     }
 
     fn snapshot(&self) -> Self::Snapshot {

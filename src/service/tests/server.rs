@@ -3,9 +3,12 @@
 use std::{fs, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
 
 use kotoba_db_cluster_service::*;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use tempfile::TempDir;
 use tokio::{sync::mpsc, time::sleep};
+
+/// A query of this sum panics.
+const UNREADABLE: usize = 13;
 
 /// Counts the bytes of its commands.
 struct Sum(usize);
@@ -17,11 +20,17 @@ impl StateMachine for Sum {
 
     fn apply(&mut self, _: Position, command: &Bytes) -> usize {
         assert_ne!(command, "panic");
+        if command == "await" {
+            tokio::runtime::Handle::current()
+                .block_on(async { tokio::spawn(sleep(Duration::from_millis(50))).await })
+                .unwrap();
+        }
         self.0 += command.len();
         self.0
     }
 
     fn query(&self, (): &()) -> usize {
+        assert_ne!(self.0, UNREADABLE);
         self.0
     }
 
@@ -68,14 +77,16 @@ impl Site {
     }
 
     /// An authority, a certificate and its key, as Windows saves text.
-    fn certificates(&self, name: &str) -> [PathBuf; 3] {
+    fn certificates(&self, name: &str, edit: fn(&mut CertificateParams)) -> [PathBuf; 3] {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let (ca, key) = (
             CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
             KeyPair::generate().unwrap(),
         );
-        let certificate = CertificateParams::new(["127.0.0.1".into()]).unwrap().signed_by(&key, &ca).unwrap();
+        let mut params = CertificateParams::new(["127.0.0.1".into()]).unwrap();
+        edit(&mut params);
+        let certificate = params.signed_by(&key, &ca).unwrap();
         [("ca", ca.pem()), ("crt", certificate.pem()), ("key", key.serialize_pem())].map(
             |(extension, text)| {
                 let path = self.directory.path().join(name).with_extension(extension);
@@ -89,7 +100,7 @@ impl Site {
 #[tokio::test]
 async fn three_members_with_tls_become_five_and_refuse_strangers() {
     let site = Site::new(17_100, 3);
-    let [ca, certificate, key] = site.certificates("own");
+    let [ca, certificate, key] = site.certificates("own", |_| {});
     let tls = Security::Tls { ca: ca.clone(), certificate, key };
     let mut servers = site.found(&tls).await;
     let first = servers[0].propose_once("client", 1, vec![0; 5 << 20]).await.unwrap();
@@ -111,8 +122,9 @@ async fn three_members_with_tls_become_five_and_refuse_strangers() {
         assert_eq!(servers[count % 4].read(()).await.unwrap().value, first.value + count);
     }
 
-    let [_, certificate, key] = site.certificates("foreign");
-    for (id, security) in [(6, Security::Loopback), (7, Security::Tls { ca, certificate, key })] {
+    let [both, certificate, key] = site.certificates("foreign", |_| {});
+    fs::write(&both, [&ca, &both].map(|path| fs::read(path).unwrap()).concat()).unwrap();
+    for (id, security) in [(6, Security::Loopback), (7, Security::Tls { ca: both, certificate, key })] {
         let (mut config, (events, mut seen)) = (site.config(id), mpsc::unbounded_channel());
         (config.security, config.on_event) =
             (security, Arc::new(move |event: &ServerEvent| _ = events.send(event.clone())));
@@ -187,6 +199,41 @@ async fn a_bad_start_names_its_cause_and_frees_the_port_and_the_directory() {
         assert!(error.contains(expected), "{error}");
     }
     assert_eq!(site.found(&Security::Loopback).await[0].read(()).await.unwrap().value, 0);
+}
+
+#[tokio::test]
+async fn a_certificate_that_others_would_refuse_stops_the_start() {
+    let site = Site::new(17_500, 1);
+    let mistakes: [fn(&mut CertificateParams); 4] = [
+        |it| it.subject_alt_names.clear(),
+        |it| it.not_after = rcgen::date_time_ymd(2001, 1, 1),
+        |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
+        |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth],
+    ];
+    let mut config = site.config(1);
+    config.listen = Some(site.addresses[1].replace("127.0.0.1", "0.0.0.0"));
+    let mut open = |edit| {
+        let [ca, certificate, key] = site.certificates("own", edit);
+        config.security = Security::Tls { ca, certificate, key };
+        Server::<Sum>::open(config.clone())
+    };
+    for mistake in mistakes {
+        let error = open(mistake).await.unwrap_err().to_string();
+        assert!(error.contains("would refuse") && error.contains("own.crt"), "{error}");
+    }
+    open(|_| {}).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_command_may_await_and_a_query_that_panics_fails_alone() {
+    let site = Site::new(17_600, 1);
+    let server = site.found(&Security::Loopback).await.remove(0);
+    server.propose([0; UNREADABLE]).await.unwrap();
+    assert!(
+        matches!(server.read(()).await, Err(ServiceError::Refused(reason)) if reason.contains("panicked"))
+    );
+    assert_eq!(server.propose("await").await.unwrap().value, UNREADABLE + 5);
+    assert_eq!(server.read(()).await.unwrap().value, UNREADABLE + 5);
 }
 
 #[tokio::test]

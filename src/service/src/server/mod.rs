@@ -52,15 +52,16 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     /// If a setting, the port, a TLS file or the directory is unusable.
     pub async fn open(config: ServerConfig) -> Result<Self, ServerError> {
         config.settings.validate().map_err(ServerError::Start)?;
-        let ((calls, arriving), (packets, inbound)) =
-            (mpsc::channel(QUEUE_LENGTH), mpsc::channel(QUEUE_LENGTH));
-        let transport = Transport::bind(&config, packets).await?;
-        let ServerConfig { mut settings, directory, on_event, .. } = config;
         #[expect(
             clippy::disallowed_methods,
             reason = "a directory that was copied back must not repeat a session"
         )]
-        let entropy = getrandom::u64().unwrap_or_default();
+        let entropy = getrandom::u64()
+            .map_err(|error| ServerError::Replica(format!("the system gives no random numbers: {error}")))?;
+        let ((calls, arriving), (packets, inbound)) =
+            (mpsc::channel(QUEUE_LENGTH), mpsc::channel(QUEUE_LENGTH));
+        let transport = Transport::bind(&config, packets).await?;
+        let ServerConfig { mut settings, directory, on_event, .. } = config;
         settings.host.seed ^= entropy;
         let opened =
             spawn_blocking(|| Service::open(settings, Disks::directory(directory)?, Duration::ZERO)).await;

@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
     error::Error,
     io,
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
     sync::{
         Arc,
@@ -41,13 +41,14 @@ use super::{Security, ServerConfig, ServerError, ServerEvent};
 
 const PATH: &str = "/kotoba.service.v1.Member/Send";
 const UNREACHABLE_ADVICE: &str =
-    "if it runs, check that both use TLS or neither, and that certificates allow serverAuth and clientAuth";
+    "if it runs, check that both use TLS or neither, and that they trust the same authority";
 /// Further packets for a member are dropped.
 const QUEUE_BYTES_MAX: usize = 2 * PACKET_BYTES_MAX;
 const WINDOW_BYTES: u32 = 8 << 20;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection is given up after this many election timeouts without an answer.
 const PATIENCE: u32 = 3;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// A stream's id, and its next packet or its end.
@@ -98,7 +99,12 @@ async fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
     let begin = text
         .find("-----BEGIN")
         .ok_or_else(|| format!("{} is not a PEM file in ASCII or UTF-8", path.display()))?;
-    Ok(text[begin..].lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())
+    // A bundle of concatenated files has a byte order mark before each.
+    Ok(text[begin..]
+        .lines()
+        .flat_map(|line| [line.trim_start_matches('\u{feff}').trim(), "\n"])
+        .collect::<String>()
+        .into())
 }
 
 impl Transport {
@@ -124,7 +130,7 @@ impl Transport {
             let own = ServerTlsConfig::new()
                 .identity(identity.clone())
                 .client_ca_root(authority.clone())
-                .timeout(PATIENCE * election);
+                .timeout(HANDSHAKE_TIMEOUT);
             server = server.tls_config(own).map_err(|error| {
                 format!("{ca:?}, {certificate:?} and {key:?} do not work together: {}", root_cause(&error))
             })?;
@@ -134,9 +140,8 @@ impl Transport {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|error| format!("cannot listen on {address}: {error}"))?;
-        if config.security == Security::Loopback
-            && !listener.local_addr().is_ok_and(|it| it.ip().is_loopback())
-        {
+        let local = listener.local_addr().map_err(|error| format!("cannot listen on {address}: {error}"))?;
+        if config.security == Security::Loopback && !local.ip().is_loopback() {
             return Err(format!(
                 "{address} is not a loopback address; next: set `security` to `Tls`, or to `DangerPlaintext` in a trusted network"
             ));
@@ -147,9 +152,20 @@ impl Transport {
         });
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true)).then(pause_after_error);
         let mut tasks = JoinSet::new();
+        // Tonic skips failed connections, so this ends only when it is aborted.
         tasks.spawn(async move {
             _ = server.serve_with_incoming(service, incoming).await;
         });
+        let host = parse_address(&settings.addresses[&settings.id])?;
+        if let (Security::Tls { ca, certificate, .. }, Some(tls)) = (&config.security, tls.clone())
+            && let Err(error) = connect_to_self(local, tls.domain_name(&host)).await
+        {
+            tasks.shutdown().await;
+            return Err(format!(
+                "other members would refuse {certificate:?}: {}; next: have {ca:?} sign one for {host}, with serverAuth and clientAuth",
+                root_cause(&*error)
+            ));
+        }
         Ok(Self { tls, election, on_event: Arc::clone(&config.on_event), links: BTreeMap::new(), tasks })
     }
 
@@ -172,8 +188,9 @@ impl Transport {
         let old = self.links.remove(&to).inspect(|old| old.task.abort());
         let reported = old.map(|old| old.reported).filter(|at| at.elapsed() < REPORT_PAUSE);
         let ((queue, packets), began) = (mpsc::unbounded_channel(), Instant::now());
-        let (target, tls, election, on_event) =
-            (address.to_owned(), self.tls.clone(), self.election, Arc::clone(&self.on_event));
+        // A malformed address gives no name, which TLS refuses.
+        let tls = self.tls.clone().map(|tls| tls.domain_name(parse_address(address).unwrap_or_default()));
+        let (target, election, on_event) = (address.to_owned(), self.election, Arc::clone(&self.on_event));
         let task = self.tasks.spawn(async move {
             if let (Err(error), None) = (stream(&target, tls, election, packets).await, reported) {
                 on_event(&ServerEvent::Unreachable(
@@ -195,6 +212,18 @@ impl Transport {
     }
 }
 
+/// Tries this member's certificate as a server's and as a client's, with a stream of no packets.
+async fn connect_to_self(
+    mut local: SocketAddr,
+    tls: ClientTlsConfig,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    if local.ip().is_unspecified() {
+        local.set_ip(if local.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    let (_, packets) = mpsc::unbounded_channel();
+    stream(&local.to_string(), Some(tls), HANDSHAKE_TIMEOUT / PATIENCE, packets).await
+}
+
 async fn stream(
     address: &str,
     tls: Option<ClientTlsConfig>,
@@ -202,8 +231,7 @@ async fn stream(
     packets: mpsc::UnboundedReceiver<Queued>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let endpoint = match tls {
-        Some(tls) => Endpoint::from_shared(format!("https://{address}"))?
-            .tls_config(tls.domain_name(parse_address(address)?))?,
+        Some(tls) => Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?,
         None => Endpoint::from_shared(format!("http://{address}"))?,
     };
     let endpoint = endpoint
@@ -255,10 +283,15 @@ async fn accept(
 
 async fn receive(id: u64, mut packets: Streaming<Bytes>, inbound: mpsc::Sender<Inbound>) {
     let forward = async {
+        let mut was_used = false;
         while let Ok(Some(packet)) = packets.message().await {
+            was_used = true;
             _ = inbound.send((id, Some(packet))).await;
         }
-        _ = inbound.send((id, None)).await;
+        // `connect_to_self` must not wait for the queue, which is not read yet.
+        if was_used {
+            _ = inbound.send((id, None)).await;
+        }
     };
     tokio::select! {
         biased;
