@@ -24,6 +24,7 @@ use super::{
     disk::{Disks, Effect, End, LOG_DIR, SNAPSHOT_DIR, Site},
     operator,
     overseer::{Loss, Overseer, stored_commits},
+    profile::Conditions,
     store::StoreDamage,
     verdict,
     wire::Wires,
@@ -43,6 +44,8 @@ const TRAP_PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// A few writes with this much padding fill a segment.
 const PADDING_BYTES: usize = 3000;
+/// Padded writes that fill several apply windows.
+const BACKLOG_WRITES: usize = 40;
 /// A segment must be deleted before so many newer ones exist: four times the disk budget, and a margin for a lazy store.
 const SEGMENTS_MAX: u32 = 24;
 /// Spares, the flush mark and the commit indexes.
@@ -53,6 +56,8 @@ enum Drill {
     Housekeeping,
     Outage,
     Snapshot,
+    SlowSnapshot,
+    UnreadableEntry,
     GracefulRestart,
     Move,
     DivergentLog,
@@ -63,6 +68,7 @@ enum Drill {
 pub(super) struct Drills {
     pub(super) cluster: Arc<Cluster>,
     pub(super) overseer: Overseer,
+    pub(super) conditions: Conditions,
     pub(super) dice: Dice,
     pub(super) client: Client,
 }
@@ -79,7 +85,10 @@ impl Drills {
     /// # Errors
     /// Where the cluster does not recover from a drill.
     pub(super) async fn run(self) -> Result<(), Failure> {
-        use Drill::{DivergentLog, GracefulRestart, Housekeeping, Move, Outage, Repair, Snapshot};
+        use Drill::{
+            DivergentLog, GracefulRestart, Housekeeping, Move, Outage, Repair, SlowSnapshot, Snapshot,
+            UnreadableEntry,
+        };
         let all = [
             Housekeeping,
             Outage,
@@ -93,6 +102,8 @@ impl Drills {
             Repair(Loss::Records),
             Repair(Loss::Records),
             Repair(Loss::State),
+            SlowSnapshot,
+            UnreadableEntry,
         ];
         let nodes = self.cluster.nodes();
         // The others need a quorum without the victim.
@@ -146,6 +157,8 @@ impl Drills {
                 )
                 .await;
             }
+            Drill::SlowSnapshot => self.install_slowly(victim).await?,
+            Drill::UnreadableEntry => self.damage_running_leader(victim).await?,
             Drill::DivergentLog => self.diverge().await?,
             Drill::Repair(loss) => self.repair(victim, loss).await?,
         }
@@ -163,6 +176,13 @@ impl Drills {
     fn kill(&self, machine: &Machine) {
         if self.cluster.is_up(machine) {
             self.cluster.kill(machine, self.pick(&[End::Killed, End::PowerLost]));
+        }
+    }
+
+    fn restart_all_but(&self, victim: &Machine) {
+        for other in self.cluster.nodes().iter().filter(|other| other.id != victim.id) {
+            self.kill(other);
+            self.cluster.restart(other);
         }
     }
 
@@ -261,6 +281,58 @@ impl Drills {
         }
         self.await_trap(Duration::from_millis(400)).await;
         true
+    }
+
+    /// A snapshot overtakes a backlog that is read from disk, or a new leader's snapshot overtakes the check of the first.
+    async fn install_slowly(&self, victim: &Machine) -> Result<(), Failure> {
+        let slow_down =
+            |thread, millis| self.conditions.slow_down(victim.id, thread, Duration::from_millis(millis));
+        slow_down("applier", 60_000);
+        for _ in 0..BACKLOG_WRITES {
+            drop(timeout(2 * POLL, self.create("padding-0", &"x".repeat(PADDING_BYTES))).await);
+        }
+        // The commit indexes are stored meanwhile.
+        sleep(Duration::from_secs(1)).await;
+        self.kill(victim);
+        slow_down("applier", self.pick(&[0, 0, 100]));
+        self.turn_logs_over().await?;
+        if self.pick(&[false, true]) {
+            slow_down("snapshots", 150);
+            self.cluster.restart(victim);
+            sleep(Duration::from_secs(4)).await;
+        } else {
+            slow_down("builder", 2_000);
+            slow_down("snapshots", self.pick(&[0, 100]));
+            self.cluster.restart(victim);
+            for _ in 0..4 {
+                sleep(Duration::from_millis(1_000 + self.below(500) as u64)).await;
+                self.restart_all_but(victim);
+            }
+        }
+        ["applier", "builder", "snapshots"].into_iter().for_each(|thread| slow_down(thread, 0));
+        Ok(())
+    }
+
+    /// A follower catches up in a quiet cluster, although the entries that it needs have gone bad on its leader's disk.
+    async fn damage_running_leader(&self, victim: &Machine) -> Result<(), Failure> {
+        self.kill(victim);
+        self.write(8).await;
+        // That empties their caches.
+        self.restart_all_but(victim);
+        sleep(Duration::from_secs(3)).await;
+        let Some(leader) = self.some_leader().filter(|leader| leader.id != victim.id) else { return Ok(()) };
+        let applied = self
+            .overseer
+            .replicas(leader.id)
+            .iter()
+            .map(|(group, status)| (*group, status.applied))
+            .collect();
+        self.overseer.set_loss(leader.id, Some(Loss::Payloads));
+        self.damage_payloads(leader, &applied, leader);
+        self.settle().await?;
+        self.turn_logs_over().await?;
+        self.overseer.set_loss(leader.id, None);
+        Ok(())
     }
 
     /// A quiet node stores its commit indexes, and after an outage applies its log without a leader.

@@ -106,6 +106,7 @@ impl Host for World {
     fn job(&self, thread: &'static str) -> Waiting<()> {
         work_limit::charge();
         let (node, mut time) = (node(), self.conditions.job(&mut self.job_times.clone(), thread));
+        time += self.conditions.slowdown(node, thread);
         if thread.starts_with("wal") {
             time += simulator::<Disks>().flush_delay(node, TimeHandle::current().now_instant());
         }

@@ -15,7 +15,7 @@ use kotoba_db_cluster::{
     multiraft::{GroupMessage, Node, NodeInput, NodeOutput},
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Input, Message, Now, Output, Position,
-        ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome,
+        ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
     },
     storage::wal::{GroupWrite, LogIndex, Recovery, WriteError},
     watcher::Moment,
@@ -116,6 +116,8 @@ struct Overlooked {
     pre_vote: PreVote,
     /// Reads that wait, and what was committed when they were asked for.
     reads: BTreeMap<ReadId, Index>,
+    /// The write that installs a snapshot, and the snapshot's index.
+    installing: Option<(WriteToken, Index)>,
 }
 
 impl Overseer {
@@ -337,6 +339,7 @@ impl Overseen {
         durability::ignore_damaged_payloads(&mut found);
         let verdict = watched.explains(host, &found);
         watched.audit.log_id = recovery.log_id.0;
+        watched.audit.is_restarting = true;
         watched.audit.unusable =
             found.groups.iter().filter_map(|(group, found)| found.damage.map(|_| *group)).collect();
         watched.kept.get_or_insert_default().read_back(&found);
@@ -359,6 +362,7 @@ impl Overseen {
     }
 
     fn set(&mut self, machine: NodeId, node: &Node) {
+        self.audit_restart(machine);
         self.audit_starts(machine, node);
         for (group, replica) in node.groups() {
             self.places.insert((group, replica.id()), machine);
@@ -393,6 +397,9 @@ impl Overseen {
             && node.replica(*group).is_some()
         {
             self.audit_compaction(machine, *group, *index);
+        }
+        if let NodeInput::Group { group, input: Input::Persisted { token, result: Ok(()) } } = input {
+            self.audit_installation(machine, *group, *token);
         }
         let watched = self.machines.entry(machine).or_default();
         watched.tape.given(now, input);
@@ -474,11 +481,13 @@ impl Overseen {
                 self.count("leaderships-kept");
             }
             Output::Faulted(_) => self.count("replicas-faulted"),
-            Output::Write(_)
-            | Output::Send(_)
-            | Output::Proposed { .. }
-            | Output::Purge(_)
-            | Output::StoreChunk { .. } => {}
+            Output::Write(plan) => {
+                if let Some(meta) = &plan.install {
+                    self.of(machine).groups.entry(group).or_default().installing =
+                        Some((plan.token, meta.position.index));
+                }
+            }
+            Output::Send(_) | Output::Proposed { .. } | Output::Purge(_) | Output::StoreChunk { .. } => {}
         }
     }
 

@@ -185,13 +185,19 @@ pub(super) struct Conditions {
     profile: Arc<Mutex<profile::Profile>>,
     /// Until when each node applies nothing.
     stalled_appliers: Arc<Mutex<BTreeMap<NodeId, TrueTime>>>,
+    /// The extra time of each job, by node and thread.
+    slow_threads: Arc<Mutex<BTreeMap<(NodeId, &'static str), Duration>>>,
 }
 
 impl Conditions {
     /// Calm ones: a cluster that comes about has no quorum to lose yet.
     pub(super) fn new(mut profile: profile::Profile) -> Self {
         profile.calm_down();
-        Self { profile: Arc::new(Mutex::new(profile)), stalled_appliers: Arc::default() }
+        Self {
+            profile: Arc::new(Mutex::new(profile)),
+            stalled_appliers: Arc::default(),
+            slow_threads: Arc::default(),
+        }
     }
 
     /// Keeps a node from applying entries, while it goes on replicating and voting.
@@ -203,6 +209,17 @@ impl Conditions {
     pub(super) fn applier_stall(&self, node: NodeId) -> Duration {
         let stalled = self.stalled_appliers.lock().unwrap_or_else(PoisonError::into_inner);
         Duration::from_nanos(stalled.get(&node).map_or(0, |until| until.saturating_sub(now())))
+    }
+
+    /// Delays each job of a node's thread, also after restarts. Zero ends that.
+    pub(super) fn slow_down(&self, node: NodeId, thread: &'static str, delay: Duration) {
+        self.slow_threads.lock().unwrap_or_else(PoisonError::into_inner).insert((node, thread), delay);
+    }
+
+    /// The delay of [`slow_down`](Self::slow_down).
+    pub(super) fn slowdown(&self, node: NodeId, thread: &'static str) -> Duration {
+        let slow = self.slow_threads.lock().unwrap_or_else(PoisonError::into_inner);
+        slow.get(&(node, thread)).copied().unwrap_or_default()
     }
 
     /// Asks for something.

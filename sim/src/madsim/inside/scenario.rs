@@ -173,7 +173,8 @@ impl Stage {
             && !is_upgraded
         {
             let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
-            let drills = Drills { cluster, overseer, dice: dice.clone(), client: client.clone() };
+            let conditions = self.run.conditions.clone();
+            let drills = Drills { cluster, overseer, conditions, dice: dice.clone(), client: client.clone() };
             observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
         }
         let clients = Clients::start(&self.cluster, profile, &registers, certificates, (dice, load));

@@ -7,7 +7,7 @@ use std::{
 
 use kotoba_db_cluster::{
     multiraft::Node,
-    raft::{GroupId, Index, Position, ReplicaId, Status},
+    raft::{GroupId, Index, Position, ReplicaId, Status, WriteToken},
     storage::wal::{GroupWrite, LogIndex, ReadDisk as _, Recovery},
 };
 use madsim::{plugin::simulator, task::NodeId};
@@ -43,6 +43,8 @@ pub(in super::super) enum Loss {
 pub(super) struct Audit {
     pub(super) loss: Option<Loss>,
     pub(super) log_id: [u8; 16],
+    /// Its log is recovered, and its replicas have not started yet.
+    pub(super) is_restarting: bool,
     /// What its store holds durably.
     store: AppliedIndexes,
     /// Groups that have lost records, until their logs are removed.
@@ -262,6 +264,31 @@ impl Overseen {
         }
     }
 
+    /// The core learns that a snapshot is installed only when the state includes it.
+    pub(super) fn audit_installation(&mut self, machine: NodeId, group: GroupId, reported: WriteToken) {
+        if let Some(known) = self.of(machine).groups.get_mut(&group)
+            && let Some((_, index)) = known.installing.take_if(|(token, _)| *token == reported)
+            && known.applied < index
+        {
+            self.fail(machine, group, &format!("the snapshot at {index} is reported before it is restored"));
+        }
+    }
+
+    /// After a restart, each undamaged state reaches its log. Replacing the replica would hide that it does not.
+    pub(super) fn audit_restart(&mut self, machine: NodeId) {
+        let Watched { kept: Some(kept), audit, damaged, .. } = self.of(machine) else { return };
+        if !std::mem::take(&mut audit.is_restarting) || *damaged || audit.loss == Some(Loss::State) {
+            return;
+        }
+        let behind = kept.groups().filter(|group| !audit.unusable.contains(group)).find(|group| {
+            let state = audit.store.get(group).copied().unwrap_or_default();
+            kept.durable(*group).is_some_and(|(_, start, _)| state < start.position.index)
+        });
+        if let Some(group) = behind {
+            self.fail(machine, group, "a restart leaves the state behind the start of the log");
+        }
+    }
+
     /// A write is about to be submitted.
     pub(super) fn audit_write(&mut self, machine: NodeId, write: &GroupWrite) {
         for meta in write.install.iter().chain(&write.purge) {
@@ -294,8 +321,8 @@ impl Overseen {
             if watched.groups.get(&group).is_some_and(|known| known.configuration.is_some()) {
                 continue;
             }
-            watched.groups.entry(group).or_default().applied =
-                watched.audit.store.get(&group).copied().unwrap_or_default();
+            let state = watched.audit.store.get(&group).copied().unwrap_or_default();
+            watched.groups.entry(group).or_default().applied = state;
             let log = watched.kept.as_ref().and_then(|kept| kept.durable(group)).map(|(_, _, log)| log);
             let commit = log
                 .and_then(|log| log.term_at(replica.commit()))
@@ -311,6 +338,8 @@ impl Overseen {
                 "while the state of its predecessor is on disk"
             } else if log.map_or(Position::ZERO, |log| log.last()) != replica.last() {
                 "with another log than the one on disk"
+            } else if replica.status().applied > state {
+                "ahead of its stored state"
             } else if self.promised.get(&(group, replica.id())) > Some(&replica.role().term) {
                 "before a term in which it has replied"
             } else if commit.is_some_and(|commit| !self.is_committed(group, commit)) {
