@@ -98,7 +98,8 @@ impl LockTable {
             Some(at) if self.locks[at].footprint == lock.footprint => self.locks[at].is_retry |= is_retry,
             Some(at) => {
                 self.locks[at] = lock;
-                self.grant(at);
+                // The old lock may have blocked earlier waiters.
+                self.grant(0);
             }
             None if self.locks.len() >= LOCKS_MAX => return,
             None => {
@@ -228,6 +229,22 @@ mod tests {
         assert_eq!(statuses(&table, [3, 4]), [STALE, WAITING], "a retry keeps its lock");
         table.release(owner(3));
         assert_eq!(statuses(&table, [4]), [STALE]);
+    }
+
+    #[test]
+    fn no_sequence_of_requests_leaves_only_waiters() {
+        let footprints = [0..1, 1..2, 0..2].map(update);
+        // Each digit in base 12 is one of three owners, with a footprint or a release.
+        for sequence in 0..12_u64.pow(4) {
+            let mut table = LockTable::default();
+            for step in (0..4).map(|digit| sequence / 12_u64.pow(digit) % 12) {
+                match footprints.get(usize::try_from(step / 3).unwrap()) {
+                    Some(footprint) => table.request(second(0), owner(step % 3), footprint.clone(), true),
+                    None => table.release(owner(step % 3)),
+                }
+                assert!(table.locks.is_empty() || table.locks.iter().any(|it| it.is_granted), "{sequence}");
+            }
+        }
     }
 
     #[test]
