@@ -2,7 +2,7 @@
 
 use super::graph::{Entity, Graph, Name, Value, words};
 
-/// The property that the vector indexes cover. Its values are lists of one number.
+/// The property that the vector indexes cover. A vector is a list of one number, and other values are not indexed.
 pub(crate) const VECTOR: Name = "v";
 /// The property that the full-text index covers.
 pub(crate) const TEXT: Name = "text";
@@ -82,6 +82,7 @@ impl Search {
         let ranked = match self.index {
             SearchIndex::NodeVectors(name) | SearchIndex::RelationshipVectors(name) => {
                 let mut nearest = covered(name, VECTOR);
+                nearest.retain(|(value, _)| matches!(value, Value::List(_)));
                 nearest.sort();
                 nearest
             }
