@@ -37,7 +37,6 @@ impl<V> GroupMap<V> {
         self.groups.len()
     }
 
-    #[cfg(feature = "node")]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
