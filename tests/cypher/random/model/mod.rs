@@ -107,6 +107,7 @@ fn bind(row: &Row, var: Var, value: Value) -> Row {
 
 impl Model {
     /// The same graph, for the next statement.
+    #[cfg(feature = "node")]
     pub(super) fn fork(&self) -> Self {
         Self { entities: self.entities.clone(), ..Self::default() }
     }
