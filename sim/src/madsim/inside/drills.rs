@@ -313,11 +313,11 @@ impl Drills {
         Ok(())
     }
 
-    /// A follower catches up in a quiet cluster, although the entries that it needs have gone bad on its leader's disk.
+    /// A follower catches up in a quiet cluster, although the entries that it needs are corrupt on its leader's disk.
     async fn damage_running_leader(&self, victim: &Machine) -> Result<(), Failure> {
         self.kill(victim);
         self.write(8).await;
-        // That empties their caches.
+        // A restart empties the entry cache, so the leader has to read from disk.
         self.restart_all_but(victim);
         sleep(Duration::from_secs(3)).await;
         let Some(leader) = self.some_leader().filter(|leader| leader.id != victim.id) else { return Ok(()) };

@@ -99,7 +99,7 @@ async fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
     let begin = text
         .find("-----BEGIN")
         .ok_or_else(|| format!("{} is not a PEM file in ASCII or UTF-8", path.display()))?;
-    // A bundle of concatenated files has a byte order mark before each.
+    // A bundle of concatenated files may have a byte order mark before each.
     Ok(text[begin..]
         .lines()
         .flat_map(|line| [line.trim_start_matches('\u{feff}').trim(), "\n"])

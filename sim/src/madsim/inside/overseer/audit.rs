@@ -274,7 +274,7 @@ impl Overseen {
         }
     }
 
-    /// After a restart, each undamaged state reaches its log. Replacing the replica would hide that it does not.
+    /// After a restart, no gap lies between an undamaged state and its log. Automatic replacement would hide one.
     pub(super) fn audit_restart(&mut self, machine: NodeId) {
         let Watched { kept: Some(kept), audit, damaged, .. } = self.of(machine) else { return };
         if !std::mem::take(&mut audit.is_restarting) || *damaged || audit.loss == Some(Loss::State) {
