@@ -108,7 +108,7 @@ pub const EXPECTED: [(&str, u64); 28] = [
 ];
 
 /// The same, of the storage drills. Runs with transactions or an upgrade have none.
-pub(crate) const EXPECTED_OF_DRILLS: [&str; 12] = [
+pub(crate) const EXPECTED_OF_DRILLS: [&str; 14] = [
     "faults-during-repair",
     "faults-in-housekeeping",
     "faults-in-snapshots",
@@ -120,6 +120,8 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 12] = [
     "payloads-damaged",
     "records-lost",
     "restarts-without-a-leader",
+    "running-leaders-damaged",
+    "snapshots-slowed",
     "states-damaged",
 ];
 

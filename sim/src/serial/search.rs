@@ -86,7 +86,11 @@ impl Search {
                 nearest.sort();
                 nearest
             }
-            SearchIndex::NodeTexts(label) => self.by_score(&covered(label, TEXT)),
+            SearchIndex::NodeTexts(label) => {
+                let mut texts = covered(label, TEXT);
+                texts.retain(|(value, _)| matches!(value, Value::Words(_) | Value::Text(_)));
+                self.by_score(&texts)
+            }
         };
         let row = |(rank, entity): (Value, &Entity)| match self.count {
             ALL => format!("{rank}, {entity}"),
@@ -97,7 +101,8 @@ impl Search {
 
     /// The texts that have any of the words, with their BM25 scores, the best first.
     fn by_score<'g>(self, texts: &[(Value, &'g Entity)]) -> Vec<(Value, &'g Entity)> {
-        let terms = |text: &Value| if let Value::Words(text) = text { words(*text) } else { Vec::new() };
+        // A `Value::Text` is one term, which no query has.
+        let terms = |text: &Value| if let Value::Words(text) = text { words(*text) } else { vec![""] };
         let documents = Vec::from_iter(texts.iter().map(|(text, _)| terms(text)));
         let count = documents.len() as f64;
         let mean_length = documents.concat().len() as f64 / count;

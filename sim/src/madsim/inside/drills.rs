@@ -309,6 +309,7 @@ impl Drills {
                 self.restart_all_but(victim);
             }
         }
+        self.cluster.note("snapshots-slowed", &victim.name());
         ["applier", "builder", "snapshots"].into_iter().for_each(|thread| slow_down(thread, 0));
         Ok(())
     }
@@ -329,6 +330,7 @@ impl Drills {
             .collect();
         self.overseer.set_loss(leader.id, Some(Loss::Payloads));
         self.damage_payloads(leader, &applied, leader);
+        self.cluster.note("running-leaders-damaged", &leader.name());
         self.settle().await?;
         self.turn_logs_over().await?;
         self.overseer.set_loss(leader.id, None);

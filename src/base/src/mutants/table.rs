@@ -889,4 +889,8 @@ mutants! {
         "a retry beside a later command";
     M436 Host Liveness "learned addresses are not stored",
         "a restart of members that have moved";
+    M437 Host Liveness "a leader keeps an entry that it cannot read for a follower",
+        "an entry that goes bad while its leader runs, in a quiet group";
+    M438 Node Liveness "a lock holder that changes its footprint unblocks no earlier waiter",
+        "two retries that wait for each other's hot keys";
 }

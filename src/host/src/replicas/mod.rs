@@ -245,7 +245,9 @@ impl ReplicaSet {
         match purpose {
             ReadPurpose::Apply => self.fetched(id, entries),
             ReadPurpose::Send(peer) => {
-                if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries {
+                if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries
+                    && !mutant!(M437)
+                {
                     self.directives.push_back(Directive::Compact(id, Box::new(error.clone())));
                 }
                 self.payload_read(id, peer, entries.ok().map(outbox::payload_of));
