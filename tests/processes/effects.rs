@@ -121,3 +121,20 @@ async fn a_set_keeps_a_stored_null_and_warns_when_it_reads_its_own_assignment() 
     );
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relationship_that_is_restored_under_a_new_id_keeps_a_stored_null() {
+    let (cluster, _) = start_alone(1, "").await;
+    let run = async |words: &[&str]| cluster.command(words).await.success().stdout;
+    let node = run(&["node", "create", "n:=1"]).await;
+    let old = run(&["edge", "create", node.trim(), "R", node.trim(), "note:=null"]).await;
+    run(&["query", "MATCH (n) DETACH DELETE n"]).await;
+    let revert = "CALL db.changes(0) YIELD operation, commit WHERE operation = 'delete' \
+                  WITH DISTINCT commit CALL db.revert(commit) YIELD kind RETURN kind";
+    run(&["query", revert]).await;
+    let listed = run(&["query", "MATCH ()-[r]->() RETURN elementId(r)"]).await;
+    let new = listed.lines().last().unwrap();
+    assert_ne!(new, old.trim());
+    assert!(run(&["edge", "get", new]).await.contains("note"));
+    cluster.finish();
+}

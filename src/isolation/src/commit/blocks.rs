@@ -215,7 +215,9 @@ impl Transaction {
         match (first, now) {
             // Created and deleted within the transaction.
             (Some(_), None) => Ok(None),
-            (Some(first), Some(_)) if is_first => Ok(write(first.to_vec(), None)),
+            (Some(first), Some(_)) if is_first && self.write_set.nulls(identity.digest()).is_empty() => {
+                Ok(write(first.to_vec(), None))
+            }
             (Some(first), now) => {
                 let base =
                     Base { version: *identity.digest(), generation: Generation::FIRST.0, deleted: false };

@@ -289,7 +289,9 @@ impl<'t> Revert<'t> {
                 let lineage = lineage(id, allocated.get(id).and_then(Found::allocated_id));
                 let key = Some(numeric_id::generated_key(lineage, random_bytes()?));
                 let Relationship { kind, start, end, properties, .. } = Arc::unwrap_or_clone(edge);
-                new = Some(self.now.core.new_edge(kind, [start, end], properties, key).await?.id.0);
+                let created = self.now.core.new_edge(kind, [start, end], properties, key).await?.id.0;
+                self.now.core.write_set_mut().restore_nulls(created, block);
+                new = Some(created);
             }
             self.note(action, "relationship", *id, new)?;
         }
