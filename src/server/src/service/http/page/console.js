@@ -8,7 +8,7 @@ import { clearGraph, explore } from "./explorer.js";
 import { fit } from "./graph.js";
 import { commandHint, explainRefusal, showPlan, showRows } from "./results.js";
 import { clearSchema, loadSchema } from "./schema.js";
-import { asOf, loadTimeline, onTravel, resetTime } from "./timeline.js";
+import { asOf, clearTimeline, loadTimeline, onTravel, resetTime } from "./timeline.js";
 
 const VIEWS = ["graph", "rows", "plan"];
 
@@ -24,7 +24,7 @@ export async function openConsole() {
   if (isOpen) return;
   isOpen = true;
   loadHistory();
-  isOpen = await refresh();
+  if (!(await refresh())) isOpen = false;
 }
 
 export function closeConsole() {
@@ -32,7 +32,7 @@ export function closeConsole() {
   [isOpen, repeatable] = [false, undefined];
   clearResult();
   clearSchema();
-  byId("timeline").hidden = true;
+  clearTimeline();
 }
 
 async function refresh() {

@@ -12,40 +12,56 @@ const COMMITS = `CALL db.changes($from, $to) YIELD timestamp, time, commit, user
   RETURN timestamp, max(time) AS time, count(*) AS changes, count(DISTINCT commit) AS sharers,
     coalesce(max(commit), '') AS name, coalesce(max(user), '') AS user ORDER BY timestamp`;
 
+const NOTHING = { commits: [], until: null };
+
 const slider = byId("time");
 /** Oldest first. The slider's last position, behind them, is the present. */
 let stops = [];
+let latestStops = [];
 let resting;
 /** The commits that were read, and the timestamp at which reading goes on. */
-let known = { commits: [], until: null };
+let known = NOTHING;
+/** Only the latest load counts: an earlier one may precede an erasure, or be for another database. */
+let loads = 0;
 
 /** The timestamp that the slider shows, as text. Undefined: the present. */
 export const asOf = () => stops[slider.value]?.timestamp.toString();
 
 export function resetTime() {
   clearTimeout(resting);
+  // The stops change only in the present, so that none moves under the user.
+  stops = latestStops;
+  slider.max = stops.length;
+  byId("timeline").hidden = !stops.length;
   slider.value = slider.max;
   describe();
 }
 
+export function clearTimeline() {
+  [known, latestStops] = [NOTHING, []];
+  loads++;
+  resetTime();
+}
+
 /** A cluster below feature level 9 has no slider. */
 export async function loadTimeline(fromStart) {
-  const { commits, until: from } = fromStart ? { commits: [], until: null } : known;
+  if (fromStart) known = NOTHING;
+  const [{ commits, until: from }, own] = [known, ++loads];
+  let loaded;
   try {
     const [[to]] = (await read("CALL db.timestamp() YIELD timestamp")).rows;
     const rows = isLong(commits) ? [] : (await read(COMMITS, { from, to })).rows;
     const added = rows.map(([timestamp, time, changes, sharers, name, user]) => (
       { timestamp: BigInt(timestamp), time, changes: Number(changes), sharers: Number(sharers), name, user }
     ));
-    known = { commits: [...commits, ...added], until: to };
+    loaded = { commits: [...commits, ...added], until: to };
   } catch {
-    known = { commits: [], until: null };
+    loaded = NOTHING;
   }
-  if (asOf()) return;
-  stops = known.commits.length ? stopsOf(known.commits, BigInt(known.until)) : [];
-  slider.max = stops.length;
-  byId("timeline").hidden = !stops.length;
-  resetTime();
+  if (own !== loads) return;
+  known = loaded;
+  latestStops = known.commits.length ? stopsOf(known.commits, BigInt(known.until)) : [];
+  if (!asOf()) resetTime();
 }
 
 const isLong = (commits) => commits.reduce((sum, { changes }) => sum + changes, 0) >= CHANGES_MAX;
@@ -87,6 +103,7 @@ async function findTime() {
 
 export function onTravel(travel) {
   slider.addEventListener("input", () => {
+    if (!asOf()) resetTime();
     describe();
     clearTimeout(resting);
     resting = setTimeout(() => [travel(), findTime()], REST_MS);
