@@ -112,8 +112,8 @@ pub use kotoba_txn as txn;
 #[cfg(feature = "node")]
 pub use self::{
     api::{
-        ClusterEvents, ClusterNetwork, EventsEnded, KotobaCluster, KotobaClusterBuilder, Parameters,
-        RaftMessage, RaftReply, ReplicationManager, ReplicationStatus, Transaction,
+        ClusterEvents, ClusterNetwork, Database, EventsEnded, KotobaCluster, KotobaClusterBuilder,
+        Parameters, RaftMessage, RaftReply, ReplicationManager, ReplicationStatus, Transaction,
     },
     error::{ClusterError, ErrorCode},
     graph::{Cid, Operation, OperationDetails, Properties, Value},

@@ -338,4 +338,17 @@ runChecks({
     await page.getByRole("button", { name: "Fit" }).click();
     await shoot("console-phone");
   },
+
+  async "the selector switches to another database, also after a reload"(page) {
+    await page.setViewportSize({ width: 1400, height: 800 });
+    cluster.command("query", "CREATE DATABASE acme; USE acme CREATE (:Order {name: 'First'})-[:OF]->(:Customer {name: 'Ito'})");
+    await page.getByLabel("Database").selectOption("acme");
+    await page.getByRole("button", { name: /^OF/ }).click();
+    await drawn(2, 1);
+    await shoot("database");
+    await page.reload();
+    await page.getByRole("button", { name: /^Order/ }).waitFor();
+    await page.getByLabel("Database").selectOption("neo4j");
+    await page.getByRole("button", { name: /^LIVES_IN/ }).waitFor();
+  },
 });

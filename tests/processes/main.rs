@@ -24,6 +24,7 @@ mod conflicts;
 mod consistency;
 mod constraints;
 mod damaged_log;
+mod databases;
 mod disk_budget;
 mod draining;
 mod effects;

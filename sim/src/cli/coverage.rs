@@ -3,7 +3,7 @@
 use super::{engines::Engine, machines::MachineName, program, subject::Subject};
 use crate::{
     hosts, log,
-    madsim::outcome::{EXPECTED, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
+    madsim::outcome::{EXPECTED, EXPECTED_OF_DATABASES, EXPECTED_OF_DRILLS, EXPECTED_OF_TRANSACTIONS},
     profile::{Scale, Setup},
     services,
     situations::{Probe, Situation},
@@ -101,6 +101,7 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
                     .filter(is_drawn)
                     .map(|&(name, seeds)| (name, seeds * upgrade_factor)),
             );
+            table.extend(EXPECTED_OF_DATABASES.iter().filter(|_| subject.databases).map(|name| (*name, 20)));
             table.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
             table.into_iter().map(|(name, seeds)| (name, seeds * MARGIN)).collect()
         }

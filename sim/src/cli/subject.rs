@@ -43,6 +43,10 @@ pub(super) struct Subject {
     #[arg(long)]
     #[serde(skip_serializing_if = "is_not_said")]
     pub(super) upgrade: bool,
+    /// With --engine madsim: tenants create, use and drop databases among the faults.
+    #[arg(long, conflicts_with_all = ["machine", "upgrade"])]
+    #[serde(skip_serializing_if = "is_not_said")]
+    pub(super) databases: bool,
     /// Share of replication messages to drop beside all other faults, from 0 to 1 (`ReplicationConfig::failure_rate`).
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,7 +74,8 @@ impl Subject {
     /// The engine. Says no where it has no use for something that was given: `others` are options of
     /// the world that the command has beside these, each with whether it was.
     pub(super) fn engine(&self, others: &[(&str, bool)]) -> Result<Engine, CommandError> {
-        let whole = [("--one-node", self.one_node), ("--upgrade", self.upgrade)];
+        let whole =
+            [("--one-node", self.one_node), ("--upgrade", self.upgrade), ("--databases", self.databases)];
         program::allows(&[("--machine", self.machine.is_some()), ("--engine", self.engine.is_some())])?;
         program::allows(&whole)?;
         program::allows(&[("--mutant", self.mutant.is_some())])?;
@@ -137,6 +142,7 @@ impl Subject {
             short: scaled.short,
             one_node: self.one_node || file.one_node,
             upgrade: self.upgrade || file.upgrade,
+            databases: self.databases || file.databases,
             failure_rate: self.failure_rate.or(file.failure_rate),
             clocks: self.clocks.or(file.clocks),
             mutations: self.mutations.clone().or_else(|| file.mutations.clone()),
@@ -159,6 +165,7 @@ impl Subject {
             (" --short", flag(self.short)),
             (" --one-node", flag(self.one_node)),
             (" --upgrade", flag(self.upgrade)),
+            (" --databases", flag(self.databases)),
             (" --failure-rate ", self.failure_rate.map(|rate| rate.to_string())),
             (
                 " --clocks ",

@@ -35,12 +35,15 @@ pub(super) struct Arguments {
     /// A rolling upgrade among the faults, with --engine madsim.
     #[arg(long)]
     upgrade: bool,
+    /// Tenants with databases, with --engine madsim.
+    #[arg(long, conflicts_with_all = ["machine", "upgrade"])]
+    databases: bool,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), CommandError> {
-    let &Arguments { machine, engine, one_node, upgrade, .. } = arguments;
+    let &Arguments { machine, engine, one_node, upgrade, databases, .. } = arguments;
     let engine = (engine == Engine::Madsim).then_some(engine);
-    let subject = Subject { engine, machine, one_node, upgrade, ..Subject::default() };
+    let subject = Subject { engine, machine, one_node, upgrade, databases, ..Subject::default() };
     match subject.engine(&[("--other", arguments.other.is_some())])? {
         Engine::World => verify_world(arguments),
         Engine::Madsim => verify_madsim(arguments, &subject),

@@ -19,6 +19,7 @@ pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandE
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
     let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
     let engine = if subject.one_node { engine.on_one_node() } else { engine };
+    let engine = if subject.databases { engine.with_databases() } else { engine };
     let engine = if subject.upgrade { engine.with_upgrade() } else { engine };
     let engine = subject.mutations.iter().fold(engine, Engine::with_mutations);
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })

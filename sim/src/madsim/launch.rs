@@ -281,6 +281,12 @@ impl Engine {
         self
     }
 
+    /// The same with tenants that create and drop databases.
+    pub(crate) fn with_databases(mut self) -> Self {
+        self.options.push("--databases".to_owned());
+        self
+    }
+
     /// The same with a rolling upgrade among the faults.
     pub(crate) fn with_upgrade(mut self) -> Self {
         self.options.push("--upgrade".to_owned());

@@ -125,6 +125,19 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 14] = [
     "states-damaged",
 ];
 
+/// The same, of tenants.
+pub(crate) const EXPECTED_OF_DATABASES: [&str; 9] = [
+    "databases-created",
+    "databases-dropped",
+    "databases-purged",
+    "databases-undropped",
+    "databases-verified",
+    "dropped-databases-refused",
+    "tenant-erasures",
+    "tenant-reads",
+    "tenant-writes",
+];
+
 /// The same, of clients that run transactions.
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
     ("backups-among-faults", 100),

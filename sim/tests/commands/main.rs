@@ -79,11 +79,12 @@ fn every_part_runs_within_any_budget() {
         "cypher",
         "services",
         "madsim transactions",
+        "madsim databases",
         "madsim operations",
     ] {
         assert!(text.contains(&format!("] {part}: passed, seeds 0..1: ")), "{text}");
     }
-    assert!(last_line(&text).starts_with("suite passed: 30 of 30 parts"), "{text}");
+    assert!(last_line(&text).starts_with("suite passed: 31 of 31 parts"), "{text}");
 }
 
 #[test]

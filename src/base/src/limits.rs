@@ -82,6 +82,10 @@ pub const STORE_BUFFER_GROUP_BYTES_MAX: usize = 512 << 10;
 pub const STORE_BUFFER_BYTES_MAX: usize = 32 << 20;
 /// Partitions of one cluster.
 pub const PARTITIONS_MAX: u32 = 4096;
+/// Partitions of a database other than `neo4j`.
+pub const DATABASE_PARTITIONS_MAX: u32 = 256;
+/// Raft groups of all those databases. Each has one more than it has partitions.
+pub const DATABASE_GROUPS_MAX: usize = 8192;
 /// Virtual nodes a node has on the ring unless told otherwise.
 pub const VIRTUAL_NODES: usize = 100;
 /// Connections of clients that one node serves, where the process may open twice as many files: else half of those.

@@ -94,6 +94,8 @@ pub enum Layer {
     Host,
     /// In a node's transactions, queries or shell: shows only where those run.
     Node,
+    /// Creating and dropping databases.
+    Databases,
 }
 
 impl fmt::Display for Mutant {

@@ -120,6 +120,9 @@ pub(super) struct ConnectArgs {
     /// Nodes of the cluster; one that answers is enough [default: $KOTOBA_ENDPOINTS, else 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(super) endpoints: Option<Vec<String>>,
+    /// The database [default: $KOTOBA_DATABASE, else neo4j].
+    #[arg(long, value_name = "NAME")]
+    pub(super) database: Option<String>,
     /// Who you are, where the cluster has users [default: $KOTOBA_USER].
     #[arg(long, value_name = "NAME")]
     pub(super) user: Option<String>,
@@ -678,6 +681,9 @@ pub(super) enum RecoverCommand {
         /// The data directories.
         #[arg(value_name = "DATA-DIR", required = true)]
         directories: Vec<PathBuf>,
+        /// The database. Each needs a plan of its own.
+        #[arg(long, value_name = "NAME", default_value = "neo4j")]
+        database: String,
     },
     /// Carries out a plan: writes a backup for `restore`.
     Apply {

@@ -38,6 +38,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
+    let is_named = args.connect.database_name().is_some();
     let client = connect(args.connect).await?;
     let began = Instant::now();
     let cluster = client.refresh().await?;
@@ -106,12 +107,29 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let number = manifest.timestamp().map(|timestamp| timestamp.0);
     unfinished.finish(None, MANIFEST)?;
 
+    // Without a timestamp the cluster has run no statement, so it has no other database, and this must not be its first.
+    if !is_named && number.is_some() {
+        tell_of_other_databases(&client).await;
+    }
+
     let seconds = began.elapsed().as_secs_f64();
     let summary = json!({ "partitions": count, "bytes": bytes, "seconds": seconds, "number": number });
     output::print(args.output.output, &summary, || {
         format!("{count} partitions, {bytes} bytes in {}, read back and verified", args.directory.display())
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn tell_of_other_databases(client: &Client) {
+    let counting =
+        "SHOW DATABASES YIELD name WHERE NOT name IN ['neo4j', 'system'] RETURN count(*) AS others";
+    if let Ok(row) = history::call(client, counting, []).await
+        && let Some(others @ 1..) = row["others"].as_u64()
+    {
+        output::message(&format!(
+            "this backup has only the database neo4j: save the other {others} with --database NAME"
+        ));
+    }
 }
 
 /// The backup at an earlier timestamp. Says so if its schema may not be that of the time.

@@ -36,11 +36,22 @@ pub(super) async fn connect_briefly(args: ConnectArgs) -> Result<Client, Cluster
 }
 
 async fn connect_with(args: ConnectArgs, mut options: ClientOptions) -> Result<Client, ClusterError> {
+    let database = args.database_name();
     options.tls = tls(args.tls)?;
     let endpoints = args.endpoints.unwrap_or_else(|| endpoints_from(env::var(ENDPOINTS).ok()));
-    match super::password::credentials(args.user, args.password_file)? {
+    let client = match super::password::credentials(args.user, args.password_file)? {
         Some(credentials) => Client::connect_as(endpoints, options, credentials).await,
         None => Client::connect(endpoints, options).await,
+    }?;
+    match database {
+        Some(name) => client.database(&name).await,
+        None => Ok(client),
+    }
+}
+
+impl ConnectArgs {
+    pub(super) fn database_name(&self) -> Option<String> {
+        self.database.clone().or_else(|| env::var("KOTOBA_DATABASE").ok().filter(|name| !name.is_empty()))
     }
 }
 

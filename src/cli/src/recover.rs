@@ -9,7 +9,7 @@ use super::{args::RecoverCommand, output, progress::Progress};
 
 pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
     match command {
-        RecoverCommand::Plan { directories } => plan(&directories),
+        RecoverCommand::Plan { directories, database } => plan(&directories, &database),
         RecoverCommand::Apply { plan, confirm, consistent, backup } => {
             let plan = Plan::read(&plan)?;
             if confirm != plan.confirm {
@@ -39,9 +39,9 @@ pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
 }
 
 /// The plan is data; what it says is also told in a few lines.
-fn plan(directories: &[PathBuf]) -> Result<ExitCode, ClusterError> {
+fn plan(directories: &[PathBuf], database: &str) -> Result<ExitCode, ClusterError> {
     output::message("reading the logs and graphs of the data directories …");
-    let plan = recover::plan(directories)?;
+    let (plan, others) = recover::plan(directories, database)?;
     let json = serde_json::to_string(&plan).expect("texts and numbers always become JSON");
     output::line(&json)?;
     for planned in plan.partitions.iter().filter(|planned| !planned.complete) {
@@ -52,6 +52,12 @@ fn plan(directories: &[PathBuf]) -> Result<ExitCode, ClusterError> {
         plan.partitions.len(),
         plan.confirm
     ));
+    if !others.is_empty() {
+        output::message(&format!(
+            "the other databases need plans of their own, with --database: {}",
+            others.join(", ")
+        ));
+    }
     let is_nothing_lost = plan.partitions.iter().all(|planned| planned.from.is_some());
     if is_nothing_lost && plan.partitions.iter().any(|planned| !planned.complete) {
         output::message("the latest transactions may be there in part; --consistent leaves those out");

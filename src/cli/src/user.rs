@@ -77,6 +77,12 @@ fn roles() -> impl TypedValueParser<Value = Role> {
     PossibleValuesParser::new(Role::ALL.map(Role::name)).try_map(|name| name.parse::<Role>())
 }
 
+fn scope(to: &ConnectArgs) -> String {
+    to.database_name()
+        .map(|name| format!(" in the database {name}. Roles for all databases are unchanged"))
+        .unwrap_or_default()
+}
+
 pub(super) async fn run(command: UserCommand) -> Result<ExitCode, ClusterError> {
     match command {
         UserCommand::List { connect: to, output: form } => {
@@ -101,12 +107,14 @@ pub(super) async fn run(command: UserCommand) -> Result<ExitCode, ClusterError> 
             output::message("The password is changed.");
         }
         UserCommand::Grant(RoleArgs { name, role, connect: to }) => {
+            let scope = scope(&to);
             connect(to).await?.grant_role(&name, role).await?;
-            output::message(&format!("Granted {role} to {name}."));
+            output::message(&format!("Granted {role} to {name}{scope}."));
         }
         UserCommand::Revoke(RoleArgs { name, role, connect: to }) => {
+            let scope = scope(&to);
             connect(to).await?.revoke_role(&name, role).await?;
-            output::message(&format!("Revoked {role} from {name}."));
+            output::message(&format!("Revoked {role} from {name}{scope}."));
         }
         UserCommand::Remove { name, last, connect: to } => {
             let client = connect(to).await?;

@@ -41,7 +41,7 @@ pub(super) type Service = ClusterServiceClient<Signed>;
 pub(super) struct Channels {
     connect_timeout: Duration,
     tls: Option<Tls>,
-    signature: Signature,
+    pub(super) signature: Signature,
     open: Mutex<BTreeMap<String, Signed>>,
     /// Who has answered anything: the TLS handshake with them is over.
     answered: Mutex<BTreeSet<String>>,

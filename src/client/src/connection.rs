@@ -5,7 +5,7 @@ use std::{
     fmt,
     future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -126,6 +126,8 @@ impl Session {
 pub(super) struct Shared {
     pub(super) options: ClientOptions,
     pub(super) channels: Channels,
+    /// The name that [`Client::database`] was given.
+    pub(super) database: OnceLock<String>,
     routes: Mutex<Routes>,
     /// The cluster is being asked for its nodes.
     refreshing: AtomicBool,
@@ -174,7 +176,7 @@ impl Client {
         Ok(client)
     }
 
-    fn unconnected(
+    pub(super) fn unconnected(
         endpoints: Vec<String>,
         options: ClientOptions,
         signature: Signature,
@@ -192,6 +194,7 @@ impl Client {
             owner: Arc::downgrade(&owner),
             options,
             channels,
+            database: OnceLock::new(),
             routes: Mutex::new(routes),
             refreshing,
             is_probing: AtomicBool::new(false),

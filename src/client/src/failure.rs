@@ -45,7 +45,13 @@ pub(super) fn is_retryable(error: &ClusterError) -> bool {
 
 /// Whether a node does not let this client in. That says nothing of an earlier attempt, which may have taken effect.
 pub(super) fn is_shut_out(error: &ClusterError) -> bool {
-    matches!(error.code(), ErrorCode::Tls | ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)
+    matches!(
+        error.code(),
+        ErrorCode::Tls
+            | ErrorCode::Unauthenticated
+            | ErrorCode::PermissionDenied
+            | ErrorCode::DatabaseNotFound
+    )
 }
 
 /// Failed handshakes, without anything else between them, after which every node was asked several times.
@@ -117,7 +123,8 @@ pub(super) fn unanswered_change(trace: Trace, after: std::time::Duration) -> Clu
 
 /// The error of a read whose deadline has passed: nothing can have changed.
 pub(super) fn unanswered_read(last: Option<ClusterError>, after: std::time::Duration) -> ClusterError {
-    if let Some(error) = last.as_ref().filter(|error| is_shut_out(error)) {
+    if let Some(error) = last.as_ref().filter(|error| is_shut_out(error) || error.code() == ErrorCode::Usage)
+    {
         return error.clone();
     }
     let last = last.map_or_else(|| "no node answered".into(), |error| error.what());

@@ -24,7 +24,8 @@ mod backoff;
 mod channels;
 mod codec;
 mod connection;
-pub(crate) mod failure;
+pub(crate) mod databases;
+mod failure;
 mod health;
 mod history;
 mod members;
@@ -38,17 +39,15 @@ mod session;
 mod statements;
 mod users;
 
-pub use kotoba_rpc::{net::credentials::Credentials, types::Role};
-
 #[doc(hidden)]
 pub use connection::no_marks;
 pub use connection::{Client, Queued, Receipt};
 pub use history::Changes;
+/// The messages of the wire, in which operations are sent and entities come back.
+pub use kotoba_db_cluster_proto::v1;
+pub use kotoba_rpc::{net::credentials::Credentials, types::Role};
 pub use options::ClientOptions;
 pub use pipeline::{Completion, Job, Pipeline, PipelineOptions, Refusals};
 pub use reader::Reader;
 pub use reads::{Asked, ReadFrom};
 pub use statements::{Part, Records, Statements};
-
-/// The messages of the wire, in which operations are sent and entities come back.
-pub use kotoba_db_cluster_proto::v1;

@@ -408,8 +408,13 @@ impl Statements {
         backoff: &mut Backoff,
     ) -> Result<(), ClusterError> {
         let is_safe = match error.code() {
-            ErrorCode::Unavailable => Statement::parse(text).is_ok_and(|parsed| !parsed.commits_in_batches()),
-            _ => self.is_lost && Statement::parse(text).is_ok_and(|parsed| parsed.is_read_only()),
+            ErrorCode::Unavailable => {
+                Statement::parse_for_any_database(text).is_ok_and(|parsed| !parsed.commits_in_batches())
+            }
+            _ => {
+                self.is_lost
+                    && Statement::parse_for_any_database(text).is_ok_and(|parsed| parsed.is_read_only())
+            }
         };
         let pause = backoff.next();
         if !is_safe || began.elapsed() + pause >= self.client.shared.options.deadline {

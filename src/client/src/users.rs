@@ -73,7 +73,11 @@ impl Client {
     /// # Errors
     /// Where there is no such user, or the cluster does not have feature level 9.
     pub async fn grant_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
-        self.run_command("GRANT ROLE $role TO $user", [("user", name), ("role", role.name())]).await
+        self.run_command(
+            &format!("GRANT ROLE $role {}TO $user", self.scope()),
+            [("user", name), ("role", role.name())],
+        )
+        .await
     }
 
     /// Takes a role from a user, also on its open connections.
@@ -81,7 +85,16 @@ impl Client {
     /// # Errors
     /// Like [`Client::grant_role`], and where no admin would be left.
     pub async fn revoke_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
-        self.run_command("REVOKE ROLE $role FROM $user", [("user", name), ("role", role.name())]).await
+        self.run_command(
+            &format!("REVOKE ROLE $role {}FROM $user", self.scope()),
+            [("user", name), ("role", role.name())],
+        )
+        .await
+    }
+
+    /// The name is that of a database, so it has no backtick.
+    fn scope(&self) -> String {
+        self.shared.database.get().map(|name| format!("ON DATABASE `{name}` ")).unwrap_or_default()
     }
 
     async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
@@ -100,6 +113,11 @@ impl Client {
     /// # Errors
     /// Where the name is taken, or name or password cannot be used.
     pub async fn add_user(&self, new: Credentials) -> Result<(), ClusterError> {
+        if self.shared.database.get().is_some() {
+            let what =
+                "the role admin holds for the whole cluster: name no database, or the role reader or editor";
+            return Err(ClusterError::new(ErrorCode::UsersRefused, what));
+        }
         self.change_user(new.user, Change::AddWithPassword(new.password)).await
     }
 

@@ -280,6 +280,9 @@ codes! {
     /// A read needs history that was collected.
     Expired = 52, Error, FailedPrecondition, Nothing, AfterChange,
         "the history is no longer retained", next "read a later state; a longer retention or a hold keeps more";
+    /// The database does not exist, or the user has no role in it.
+    DatabaseNotFound = 53, Error, NotFound, Nothing, AfterChange,
+        "there is no such database", next "name one that SHOW DATABASES lists, or have an admin create it";
 }
 
 impl ErrorCode {

@@ -18,7 +18,8 @@ pub use code::{Effect, ErrorCode, ExitStatus, GrpcCode, Retry};
 use kotoba_consensus::placement::{GenesisError, MetaRefusal, NodeId, RingError, manager::PlacementError};
 #[doc(hidden)]
 pub use statement::{
-    CONFLICT, DISKS_FULL, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement, statement_code,
+    CONFLICT, DATABASE_NOT_FOUND, DISKS_FULL, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement,
+    statement_code,
 };
 #[doc(hidden)]
 #[cfg(feature = "node")]

@@ -12,6 +12,8 @@ pub const UNAVAILABLE: &str = "Neo.TransientError.General.DatabaseUnavailable";
 pub const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
 /// The words by which a refusal for full disks is told from others with the code [`UNAVAILABLE`].
 pub const DISKS_FULL: &str = "are full, and take no new data";
+/// Applications create their database after this code.
+pub const DATABASE_NOT_FOUND: &str = "Neo.ClientError.Database.DatabaseNotFound";
 const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
 const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
 /// A snapshot or a cursor is below the horizon.
@@ -24,6 +26,7 @@ pub fn statement_code(error: &ClusterError) -> &'static str {
         ErrorCode::Conflict => CONFLICT,
         ErrorCode::Constraint => CONSTRAINT,
         ErrorCode::Expired => EXPIRED,
+        ErrorCode::DatabaseNotFound => DATABASE_NOT_FOUND,
         ErrorCode::UnknownOutcome => UNKNOWN_OUTCOME,
         ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
             "Neo.ClientError.Statement.ArgumentError"
@@ -45,6 +48,7 @@ pub fn of_statement(code: &str, message: &str) -> ClusterError {
         // Drivers know a node that still has relationships under the same code.
         CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
         EXPIRED => ErrorCode::Expired,
+        DATABASE_NOT_FOUND => ErrorCode::DatabaseNotFound,
         FORBIDDEN => ErrorCode::PermissionDenied,
         USERS_REFUSED => ErrorCode::UsersRefused,
         UNAVAILABLE if message.contains(DISKS_FULL) => ErrorCode::DiskFull,

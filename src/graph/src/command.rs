@@ -35,6 +35,8 @@ pub(super) const KIND_ADVANCE: u8 = 7;
 pub(super) const KIND_HISTORY: u8 = 8;
 /// A `commit::Preamble` before an entry of another kind.
 pub(super) const KIND_PREAMBLE: u8 = 9;
+/// See [`seal`](crate::seal).
+pub(super) const KIND_SEAL: u8 = 10;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;

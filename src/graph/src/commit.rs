@@ -159,7 +159,7 @@ impl Applying<'_> {
 
     /// The stamp of a version that this entry commits.
     pub(super) fn entry_stamp(&self) -> Option<Stamp> {
-        let serial = self.index.0 << GROUP_BITS | u64::from(self.group.0);
+        let serial = self.index.0 << GROUP_BITS | u64::from(self.group.local().0);
         self.has_commit_ids().then_some(Stamp { serial, user: self.author.user })
     }
 

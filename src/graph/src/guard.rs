@@ -210,11 +210,11 @@ impl Applying<'_> {
             // Exactly once: the client may have retried the operation through another node.
             if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
                 let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
-                return txn::apply(self, self.group, Entry::Abort(attempt));
+                return txn::apply(self, self.group.local(), Entry::Abort(attempt));
             }
         }
         self.preload(&entry)?;
-        let outcome = txn::apply(self, self.group, entry)?;
+        let outcome = txn::apply(self, self.group.local(), entry)?;
         let (Outcome::Committed(number) | Outcome::Decided(Some(number))) = outcome else {
             return Ok(outcome);
         };
@@ -234,6 +234,5 @@ impl Applying<'_> {
 
 /// The name in release 4e3137c6.
 pub use self::CommitHeader as Terms;
-
 /// The name in release 4e3137c6.
 pub use self::ConstraintSet as Guard;

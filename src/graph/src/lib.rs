@@ -105,3 +105,5 @@ pub use self::{
     released::downgrade::{Downgrade, DowngradeError},
     transaction::clock_of,
 };
+#[doc(hidden)]
+pub mod seal;

@@ -8,8 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
-use kotoba_consensus::raft::{GroupId, Index, Position, Term};
+use kotoba_consensus::{
+    placement::database::SealEpoch,
+    raft::{GroupId, Index, Position, Term},
+};
 use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
 use kotoba_txn::{self as txn, Attempt, Timestamp};
 use serde::de::DeserializeOwned;
@@ -30,13 +34,12 @@ use crate::{
     overlay::Overlay,
     released,
     rows::{self, Applied, When},
+    seal,
     session::{Admission, Request, Sessions},
     single::{Extras, Report},
     stored::Sums,
     transaction::{self, Answer},
 };
-
-pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 
 /// What an applied entry did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +77,7 @@ pub struct GraphMachine {
     level: FeatureLevel,
     activation: Option<Activation>,
     horizon: Horizon,
+    seal: SealEpoch,
     /// See [`txn`](kotoba_txn).
     clock: Timestamp,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
@@ -160,6 +164,7 @@ impl GraphMachine {
             level,
             activation: level::activation_of(store, group)?,
             horizon: Horizon::of(store, group)?,
+            seal: seal::epoch_of(store, group)?,
             clock,
             locked,
             resolved: BTreeMap::new(),
@@ -210,6 +215,12 @@ impl GraphMachine {
     #[must_use]
     pub fn clock(&self) -> Timestamp {
         self.clock
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_sealed(&self) -> bool {
+        self.seal.is_sealed()
     }
 
     /// What came of the entries of transactions among those that were applied since the last call.
@@ -283,6 +294,7 @@ impl GraphMachine {
             level: self.level,
             activation: self.activation,
             horizon: &mut self.horizon,
+            seal: self.seal,
             clock: self.clock,
             locked: &mut self.locked,
             resolved: &mut self.resolved,
@@ -308,7 +320,7 @@ impl GraphMachine {
         }
         self.sessions.save(&mut applying.overlay);
         let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
-        let activation = applying.activation;
+        let (activation, seal) = (applying.activation, applying.seal);
         let (mut batch, plain) = applying.overlay.finish();
         sums.add(plain);
         let sums = Sums {
@@ -327,7 +339,7 @@ impl GraphMachine {
         stored.write(self.group, &mut batch);
         store.commit(batch)?;
         (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
-        self.activation = activation;
+        (self.activation, self.seal) = (activation, seal);
         self.sessions.trim();
         Ok(())
     }
@@ -354,6 +366,7 @@ pub(super) struct Applying<'s> {
     pub(super) level: FeatureLevel,
     pub(super) activation: Option<Activation>,
     pub(super) horizon: &'s mut Horizon,
+    pub(super) seal: SealEpoch,
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
@@ -395,6 +408,7 @@ impl Applying<'_> {
         let (extras, command): (Extras, _) = self.prefix(KIND_EXTRAS, payload);
         match Decoded::of(command) {
             Ok(Decoded::Verify(id)) => return Ok(ApplyResult::Verify(id)),
+            Ok(Decoded::Execute(_)) if self.is_sealed() => return Ok(ApplyResult::Nothing),
             Ok(Decoded::Execute(asked)) => {
                 let (outcome, report) = self.operate(sessions, asked, &extras)?;
                 return Ok(ApplyResult::Operation(outcome, report));
@@ -404,7 +418,13 @@ impl Applying<'_> {
         if let Some(level) = level::of_entry(payload) {
             return self.raise(level);
         }
+        if let Some(epoch) = seal::of_entry(payload).filter(|_| self.level >= FeatureLevel::COMMIT_IDS) {
+            return self.raise_seal(epoch).map(|()| ApplyResult::Transaction(Ok(txn::Outcome::Done)));
+        }
         if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
+            if self.is_sealed() {
+                return Ok(ApplyResult::Nothing);
+            }
             return Ok(ApplyResult::Transaction(Ok(self.define(guard)?)));
         }
         if let Some((request, entry)) =
@@ -469,7 +489,7 @@ impl Applying<'_> {
         entry: transaction::Entry,
     ) -> Result<ApplyResult, StoreError> {
         let Some(request) = request else {
-            return txn::apply(self, self.group, entry).map(|_| ApplyResult::Nothing);
+            return txn::apply(self, self.group.local(), entry).map(|_| ApplyResult::Nothing);
         };
         self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
             this.on_terms(sessions, terms, entry)
@@ -490,6 +510,7 @@ impl Applying<'_> {
                 Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
             }
             Admission::Answer(Err(refusal)) => Err(refusal),
+            Admission::New if self.is_sealed() => return Ok(ApplyResult::Nothing),
             Admission::New => {
                 let outcome = execute(self, sessions)?;
                 if is_final(&outcome) {

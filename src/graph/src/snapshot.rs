@@ -84,6 +84,7 @@ pub struct Export<V> {
     substitute: Option<Item>,
     /// Whether the stream leaves out commits and users.
     omits_commits: bool,
+    omits_seal: bool,
     stage: Stage,
     rows: u64,
     digest: u128,
@@ -109,7 +110,7 @@ pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreEr
 }
 
 /// Exports a partition under the lowest feature level that has its formats, so that older programs read the stream. It names commits
-/// only for a reader of their level.
+/// only for a reader of their level. It has the local group id and no seal, so it can be restored as any database.
 #[cfg(feature = "node")]
 #[doc(hidden)]
 pub fn export_compatible<V: ReadView>(
@@ -124,6 +125,8 @@ pub fn export_compatible<V: ReadView>(
             ControlFlow::Continue(())
         })?;
     }
+    let seal = rows::key(group, rows::SEAL, &[]);
+    omitted = omitted.wrapping_add(view.get(&seal)?.map_or(0, |row| row_sum(&seal, &row)));
     let stored = level::level_of(&view, group)?;
     let stored_row = level::row_with(stored, level::activation_of(&view, group)?);
     let (key, row) = (level::key(group), level::row(stored.partition_format()));
@@ -131,8 +134,9 @@ pub fn export_compatible<V: ReadView>(
     if let Stage::Header(header) = &mut export.stage {
         let without = header.digest.wrapping_sub(row_sum(&key, &stored_row)).wrapping_sub(omitted);
         header.digest = without.wrapping_add(row_sum(&key, &row));
+        header.group = group.local();
     }
-    Ok(Export { substitute: Some((key, row)), omits_commits, ..export })
+    Ok(Export { substitute: Some((key, row)), omits_commits, omits_seal: true, ..export })
 }
 
 impl<V: ReadView> Iterator for Export<V> {
@@ -166,6 +170,7 @@ impl<V: ReadView> Export<V> {
             last: Vec::new(),
             substitute: None,
             omits_commits: false,
+            omits_seal: false,
             stage,
             rows: 0,
             digest: 0,
@@ -182,7 +187,9 @@ impl<V: ReadView> Export<V> {
             last.clear();
             last.extend_from_slice(key);
             let is_stripped = self.omits_commits && rows::names_commit(key, value);
-            if counts(key) && !(is_stripped && content::is_plain(key)) {
+            let is_omitted = is_stripped && content::is_plain(key)
+                || self.omits_seal && rows::table_of(key) == Some(rows::SEAL);
+            if counts(key) && !is_omitted {
                 let substitute = self.substitute.as_ref().filter(|row| row.0 == key);
                 let stripped = is_stripped.then(|| without_stamp(value)).flatten();
                 let value = stripped.as_deref().or(substitute.map(|row| &row.1[..])).unwrap_or(value);
@@ -333,7 +340,7 @@ fn inspect_all(
     if digest != header.digest {
         return Err(ImportError::Damaged("the digest of the rows is not the header's"));
     }
-    if group != GroupId::META && (version == OF_ROWS) != (level == FeatureLevel::FIRST) {
+    if !group.is_control() && (version == OF_ROWS) != (level == FeatureLevel::FIRST) {
         return Err(ImportError::Damaged("its feature level does not have such snapshots"));
     }
     Ok((header, version, level))
@@ -348,7 +355,7 @@ pub(super) fn check_item(
 ) -> Result<(), ImportError> {
     let index = match version {
         OF_CONTENT => content::split_key(key).map(|(_, index)| index),
-        _ if header.group == GroupId::META => None,
+        _ if header.group.is_control() => None,
         _ if released::is_item(key) => released::version_index(key, value),
         _ => return Err(ImportError::Damaged("a row that no snapshot of this version holds")),
     };
@@ -383,7 +390,7 @@ pub fn import_cut<S: GraphStore>(
     let start = reader.stream_position()?;
     let (mut header, version, level) = inspect_all(group, reader)?;
     reader.seek(SeekFrom::Start(start + HEADER_BYTES as u64))?;
-    if version == OF_ROWS && group != GroupId::META {
+    if version == OF_ROWS && !group.is_control() {
         import_released(store, header, reader)?;
         return Ok(header);
     }

@@ -2,17 +2,13 @@
 //!
 //! The type of the graph store ends here. Other crates see trait objects, and so do not compile the state machine again.
 
-use std::{
-    collections::BTreeSet,
-    path::Path,
-    sync::{Arc, RwLock, atomic::AtomicBool},
-};
+use std::{path::Path, sync::Arc};
 
 use futures_util::future::join;
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
-    placement::{Incarnation, MetaGroup, MetaState, TimeAnchors, health::Detector},
-    raft::{GroupId, PeerId, Term},
+    self,
+    placement::{Incarnation, MetaGroup, MetaState, health::Detector},
 };
 use kotoba_graph::watch::CachingStore;
 use kotoba_host::replicas::ReplicaSet;
@@ -25,10 +21,7 @@ use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
     wal::{LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter},
 };
-use tokio::{
-    sync::{broadcast, mpsc, watch},
-    task::JoinHandle,
-};
+use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::{
     data_dir::{disk_space::DiskSpaceMonitor, identity::Membership, unwritable},
@@ -117,8 +110,6 @@ pub struct LaunchContext<'a> {
 pub struct Replicas {
     pub router: Arc<Router>,
     pub views: Arc<dyn VerifyViews>,
-    /// New leaders of partitions, each of which needs a timestamp.
-    pub timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
     /// The driver's task.
     pub driving: JoinHandle<()>,
 }
@@ -129,8 +120,6 @@ struct DiskState<S> {
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
-    absent: BTreeSet<PeerId>,
-    anchors: TimeAnchors,
     room: Arc<DiskSpaceMonitor>,
 }
 
@@ -162,32 +151,23 @@ impl<S: GraphStore> DiskState<S> {
         }
         watcher::recovered(&recovery);
         finish_installs(&store, &recovery, &data_dir.join("snapshots"))?;
-        let begun = first.state().map.replicas_of(membership.peer).insert_all();
+        let begun = first.state().map.living_at(membership.peer).insert_all();
         // One that has just joined was told a state that its own replica may not have arrived at.
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
         let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
-        let (peer, level, numbers) = (membership.peer, last.level(), last.numbers());
-        let (absent, anchors) = (last.absent().clone(), last.anchors().clone());
-        let held = Held {
-            peer,
-            begun,
-            level,
-            numbers,
-            registers: last.registers().clone(),
-            meta: last.into_state(),
-        };
+        let held = Held { peer: membership.peer, begun, meta: last };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held, absent, anchors, room })
+        Ok(Self { store, writer, recovery, held, room })
     }
 }
 
 impl<S: GraphStore> RecoveredNode for DiskState<S> {
     fn meta(&self) -> &MetaState {
-        &self.held.meta
+        self.held.meta.state()
     }
 
     fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
-        let Self { store, mut writer, recovery, held, absent, anchors, room } = *self;
+        let Self { store, mut writer, recovery, held, room } = *self;
         if let Some(torn) = &recovery.torn {
             kotoba_runtime::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -211,7 +191,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             &mut replicas,
         )?;
 
-        let (meta, level) = (Arc::new(held.meta), held.level);
+        let level = held.meta.level();
         if level > node.hello.offered() {
             let what = format!("feature level {} is ignored: the cluster has {level}", node.hello.offered());
             kotoba_runtime::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
@@ -227,34 +207,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         metrics.store.begin(store.clone());
         let wal = WalHandle::start(writer, spare_disk, wal_hooks(&event_sender, &metrics, &tuning.log))
             .map_err(no_thread)?;
-        let wal_metrics = Arc::clone(wal.metrics());
-        let (timestamps_wanted, wanted) = mpsc::unbounded_channel();
-        let shared = Arc::new(Shared {
-            meta: RwLock::new(Arc::clone(&meta)),
-            absent: RwLock::new(absent),
-            level: level.number().into(),
-            reserved: held.numbers.into(),
-            registers: watch::channel(Arc::new(held.registers)).0,
-            known: 0.into(),
-            timestamp_age: Default::default(),
-            anchors: RwLock::new(Arc::new(anchors)),
-            scrubbed: 0.into(),
-            timestamps_wanted,
-            blocking_fence: watch::Sender::default(),
-            hints: RwLock::default(),
-            log: wal_metrics,
-            metrics: metrics.clone(),
-            events: broadcast::channel(1024).0,
-            changes: watch::channel(0).0,
-            append_epoch: 0.into(),
-            append_counts: std::sync::Mutex::default(),
-            disk_full: AtomicBool::new(false),
-            disks: crate::handle::disks::Disks::default(),
-            flushes: Default::default(),
-            health: watch::Sender::default(),
-            draining: AtomicBool::new(false),
-            peer,
-        });
+        let shared = Shared::new(peer, held.meta, Arc::clone(wal.metrics()), metrics.clone());
         let peers = Peers::new(PeersConfig {
             own: peer,
             cluster_id: membership.cluster_id,
@@ -322,7 +275,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             },
             groups,
         });
-        let handle = NodeHandle { commands, shared };
+        let handle = NodeHandle::new(commands, shared);
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.cloned(), tuning.network.clone()));
         channels.sign_as(node.incarnation.0, node.cluster_secret);
@@ -333,11 +286,11 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let router =
             Router::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
-        peers.set_members_of(&meta, level);
+        peers.set_members_of(&handle.meta(), level);
         // One task, so that an idle node wakes once for both.
         kotoba_runtime::spawn(join(peers.clone().gossip(node.gossip.clone()), monitor.run()));
         node.server.attach(peers.clone());
         let driving = kotoba_runtime::spawn(driver.run(arriving, events));
-        Ok(Replicas { router, views, timestamps_wanted: wanted, driving })
+        Ok(Replicas { router, views, driving })
     }
 }

@@ -64,6 +64,10 @@ impl Error {
     pub(crate) const PROCEDURE_FAILED: &'static str = "Neo.ClientError.Procedure.ProcedureCallFailed";
     #[doc(hidden)]
     pub const SEMANTIC: &'static str = "Neo.ClientError.Statement.SemanticError";
+    /// By this code applications recognise a server with one database.
+    #[doc(hidden)]
+    pub const UNSUPPORTED_ADMINISTRATION: &'static str =
+        "Neo.ClientError.Statement.UnsupportedAdministrationCommand";
     pub(crate) const SYNTAX: &'static str = "Neo.ClientError.Statement.SyntaxError";
     pub(crate) const TYPE: &'static str = "Neo.ClientError.Statement.TypeError";
 

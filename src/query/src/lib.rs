@@ -113,3 +113,5 @@ pub use self::{
     plan::Benefit,
     pool::Share,
 };
+#[doc(hidden)]
+pub mod databases;

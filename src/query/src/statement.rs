@@ -33,6 +33,7 @@ const BATCH_BYTES: usize = 4 << 20;
 pub struct Statement {
     bound: Arc<BoundStatement>,
     mode: Mode,
+    database: Option<Arc<str>>,
     latest: Latest,
     checks: Option<Arc<Checks>>,
 }
@@ -53,6 +54,23 @@ impl Statement {
     ///
     /// Like [`Statement::parse`].
     pub fn parse_with(text: &str, procedures: &Procedures) -> Result<Self, Error> {
+        Self::parse_for(text, procedures, |database| ["neo4j", "system"].contains(&database))
+    }
+
+    /// Like [`Self::parse`], for a caller that runs the statement in its [database](Self::database).
+    #[doc(hidden)]
+    pub fn parse_for_any_database(text: &str) -> Result<Self, Error> {
+        Self::parse_for(text, Procedures::built_in(), |_| true)
+    }
+
+    /// What `USE` names, in lower case.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn database(&self) -> Option<&str> {
+        self.database.as_deref()
+    }
+
+    fn parse_for(text: &str, procedures: &Procedures, has_database: fn(&str) -> bool) -> Result<Self, Error> {
         if text.len() > STATEMENT_BYTES_MAX {
             let message = format!(
                 "The statement is longer than {STATEMENT_BYTES_MAX} bytes: send its data as parameters"
@@ -62,11 +80,21 @@ impl Statement {
         let parse = || {
             let tree = parser::parse(text)?;
             stack::with_levels(tree.levels, move || {
+                if let Some(name) = tree.database.as_ref().filter(|name| !has_database(&name.text)) {
+                    let message = format!("There is no database {}: the only one is neo4j", name.text);
+                    return Err(Error::compile(
+                        "Neo.ClientError.Database.DatabaseNotFound",
+                        "",
+                        name.at,
+                        message,
+                    ));
+                }
                 let mut bound = bind(&tree, procedures)?;
                 Ok(Self {
                     checks: Checks::new(text, std::mem::take(&mut bound.findings)).map(Arc::new),
                     bound: Arc::new(bound),
                     mode: tree.mode,
+                    database: tree.database.as_ref().map(|name| Arc::clone(&name.text)),
                     latest: Latest::default(),
                 })
             })
@@ -92,10 +120,10 @@ impl Statement {
         if self.mode == Mode::Explain { Privilege::Read } else { self.bound.privilege }
     }
 
-    /// Whether it runs a [`UserCommand`](super::UserCommand).
+    /// Whether it runs a [`UserCommand`](super::UserCommand), or a command about databases.
     #[doc(hidden)]
-    pub fn changes_users(&self) -> bool {
-        self.mode != Mode::Explain && self.bound.user_command.is_some()
+    pub fn is_administration(&self) -> bool {
+        self.mode != Mode::Explain && self.bound.is_command()
     }
 
     /// The most that it can do.
@@ -161,8 +189,11 @@ impl Statement {
         if let Some(name) = missing.filter(|_| self.mode != Mode::Explain) {
             return Err(Error::missing_parameter(name));
         }
-        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.changes_users()) {
+        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.is_administration()) {
             graph.change_users(command.resolve(&parameters)?).await?;
+        }
+        if let Some(command) = self.bound.database_command.as_ref().filter(|_| self.is_administration()) {
+            graph.change_databases(command.resolve(&parameters)?).await?;
         }
         let schema = graph.schema().await?;
         let BoundStatement { plan, levels, width, .. } = &*self.bound;
@@ -236,7 +267,7 @@ impl Statement {
     fn kind(&self) -> Kind {
         match (&self.bound.plan[..], !self.bound.writes, self.bound.columns.is_empty()) {
             ([Operator::ChangeSchema { .. }], ..) => Kind::Schema,
-            _ if self.bound.user_command.is_some() => Kind::Schema,
+            _ if self.bound.is_command() => Kind::Schema,
             (_, true, _) if self.terminates() => Kind::Schema,
             (_, true, _) => Kind::Read,
             (_, false, true) => Kind::Write,

@@ -22,6 +22,8 @@ pub(super) const DEFAULT_COLUMNS: usize = 10;
 pub struct TransactionInfo {
     /// Its id, unique in the cluster.
     pub id: String,
+    /// Its database. `None`: that of the statement which lists it.
+    pub database: Option<String>,
     /// The node that coordinates it.
     pub node: String,
     /// Its user; empty without one.
@@ -112,7 +114,7 @@ fn row(info: TransactionInfo, database: &str) -> Vec<Value> {
     let running = info.statement.as_ref().map_or(Value::Null, |(.., elapsed)| duration(*elapsed));
     let (statement_id, statement, _) = info.statement.unwrap_or_default();
     vec![
-        text(database),
+        text(info.database.as_deref().unwrap_or(database)),
         text(&info.id),
         text(&statement_id),
         text(&info.connection_id),

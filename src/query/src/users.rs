@@ -116,8 +116,15 @@ pub(crate) enum Operand {
     Parameter(String),
 }
 
+/// It may be a password.
+impl fmt::Debug for Operand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Operand")
+    }
+}
+
 impl Operand {
-    fn value(&self, parameters: &Map) -> Result<String, Error> {
+    pub(crate) fn value(&self, parameters: &Map) -> Result<String, Error> {
         match self {
             Self::Literal(text) => Ok(text.clone()),
             Self::Parameter(name) => match parameters.get(name.as_str()) {

@@ -80,8 +80,8 @@ impl IndexDirectory {
         }
     }
 
-    /// Creates the directory, but none above the node's: a node that was removed stays so.
-    fn create(&self) -> io::Result<()> {
+    /// Creates the directory and its parent, but no more: a node that was removed stays so.
+    pub fn create(&self) -> io::Result<()> {
         for directory in self.path.parent().into_iter().chain([&*self.path]) {
             match std::fs::create_dir(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),

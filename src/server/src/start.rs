@@ -31,7 +31,7 @@ use kotoba_rpc::{
     types::{ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, TlsConfig, Tuning},
 };
 use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
-use kotoba_session::{TransactionManager, supervision::budget::Budget};
+use kotoba_session::{Databases, TransactionManager, supervision::budget::Budget};
 use kotoba_storage::wal::{DataDirLock, LogId};
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::service::RoutesBuilder;
@@ -444,7 +444,7 @@ impl BringUp {
 
     /// Starts the write queue and the transactions on the replicas, and lets clients in.
     fn open_services(&self, replicas: Replicas) -> Result<Assembled, ClusterError> {
-        let Replicas { router, views, timestamps_wanted, driving } = replicas;
+        let Replicas { router, views, driving } = replicas;
         let (handle, peers, tuning) = (router.handle.clone(), router.peers.clone(), &self.config.tuning);
         let settings = QueueSettings {
             data_dir: self.config.data_dir.clone(),
@@ -467,32 +467,14 @@ impl BringUp {
         };
         #[cfg(madsim)]
         let files = kotoba_session::StatementFiles::default();
-        let index_directory = cfg!(not(madsim)).then(|| kotoba_search::IndexDirectory {
-            path: self.config.data_dir.join("search"),
+        let data_dir = cfg!(not(madsim)).then(|| kotoba_search::IndexDirectory {
+            path: self.config.data_dir.clone(),
             reserve_bytes: tuning.log.disk_reserve_bytes,
         });
-        let transactions = TransactionManager::start(
-            Arc::clone(&router),
-            timestamps_wanted,
-            budget,
-            scheduler,
-            files,
-            index_directory,
-        )?;
-        let scrubber = super::service::Scrubber {
-            router: Arc::clone(&router),
-            transactions: Arc::downgrade(&transactions),
-            queue: queue.clone(),
-            data_dir: self.config.data_dir.clone(),
-        };
-        kotoba_runtime::spawn(scrubber.run());
-        self.services.open(Serving::new(
-            router,
-            own_session,
-            views,
-            queue.clone(),
-            Arc::clone(&transactions),
-        ));
+        let databases = Databases::start(&router, budget, scheduler, files, data_dir)?;
+        let transactions = Arc::clone(&databases.default);
+        self.services.open(Serving::new(router, own_session, views, queue.clone(), databases));
+        kotoba_runtime::spawn(self.services.clone().tend_files(self.config.data_dir.clone()));
         Ok(Assembled { handle, queue, peers, driving, transactions })
     }
 

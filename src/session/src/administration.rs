@@ -15,7 +15,7 @@ impl TransactionManager {
     /// All users, with every change that was acknowledged before.
     pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
         Box::pin(async move {
-            self.registers.latest_registers().await?;
+            self.refresh_registers().await?;
             self.users.authorize(login, Some(Role::Admin), "listing users")?;
             let accounts = self.users.accounts()?;
             Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
@@ -88,7 +88,7 @@ impl TransactionManager {
             let needs_level =
                 |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
             // A new cluster is on its way to the level.
-            self.registers.latest_registers().await?;
+            self.refresh_registers().await?;
             let known = self.users.accounts()?;
             if needs_level(&known, &known.with(&change)?) {
                 self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
@@ -98,7 +98,8 @@ impl TransactionManager {
                 // This node knows the latest users now, and may not have before.
                 self.users.authorize_change(login, &change)?;
                 let before = Accounts::decode(stored)?;
-                let after = before.with(&change)?;
+                let (mut after, directory) = (before.with(&change)?, self.router.handle.shared.directory());
+                after.map_grants(|id| (!directory.is_purged(id)).then_some(id));
                 if needs_level(&before, &after) && self.router.handle.shared.level() < FeatureLevel::ROLES {
                     return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
                 }
@@ -106,7 +107,7 @@ impl TransactionManager {
                 outcome = Some((before, after));
                 Ok(value)
             };
-            self.registers.change_register(Register::Users, changed).await?;
+            self.cluster()?.registers.change_register(Register::Users, changed).await?;
             if let Some((before, after)) = outcome {
                 log_changes(&before, &after, &by);
             }

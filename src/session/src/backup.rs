@@ -5,14 +5,10 @@ use std::sync::{Arc, atomic::Ordering};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::Register,
-    raft::{GroupId, ReadMode},
-};
+use kotoba_consensus::{self, placement::Register};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
 use kotoba_isolation::reader::PartitionRead;
-use kotoba_node::handle::ReadUntil;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
@@ -27,31 +23,35 @@ impl TransactionManager {
         readable: FeatureLevel,
     ) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
         Box::pin(async move {
-            let shared = &self.router.handle.shared;
+            let (shared, database) = (&self.router.handle.shared, self.database());
             let is_latest = self.hears_meta_group().await?;
             // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
-            let is_unused = shared.reserved.load(Ordering::Acquire) == 0
+            let is_unused = database.id.is_default()
+                && database.reserved.load(Ordering::Acquire) == 0
                 && [Register::Catalogue, Register::Users]
                     .iter()
-                    .all(|register| shared.registers().get(*register).is_empty());
+                    .all(|register| database.registers().get(*register).is_empty());
             let has_settings = readable.min(shared.level()) >= FeatureLevel::COMMIT_IDS;
             let registers = || {
-                let mut registers = Arc::unwrap_or_clone(shared.registers());
+                let mut registers = Arc::unwrap_or_clone(database.registers());
+                Arc::unwrap_or_clone(self.users.accounts()?).save_for(database.id, &mut registers);
                 // Even empty settings tell a restore that the backup implies no older defaults.
                 if has_settings {
                     registers.set(Register::Settings, self.settings().encode());
                 }
-                if has_settings { registers } else { registers.below_level_10() }.encode().into()
+                Ok::<Bytes, ClusterError>(
+                    if has_settings { registers } else { registers.below_level_10() }.encode().into(),
+                )
             };
             if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
                 return Ok(v1::BeginBackupResponse {
                     number: 0,
-                    registers: if has_settings { registers() } else { Bytes::new() },
+                    registers: if has_settings { registers()? } else { Bytes::new() },
                 });
             }
             // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
             self.timestamps.allocate_timestamp(self.router.deadline()).await?;
-            let registers = registers();
+            let registers = registers()?;
             let mut reader = self.begin().await?;
             reader.core.only_reads();
             // Every intent blocks one of these two reads.
@@ -64,12 +64,11 @@ impl TransactionManager {
         })
     }
 
-    /// Whether this node knows all that the meta group has decided. A node that may have missed transactions waits until it does.
+    /// Whether this node knows all that the control group has decided. A node that may have missed transactions waits until it does.
     async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
         let until = self.router.deadline();
         loop {
-            let latest = self.router.handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied);
-            let is_latest = matches!(timeout(ANSWER, latest).await, Ok(Ok(_)));
+            let is_latest = matches!(timeout(ANSWER, self.read_control()).await, Ok(true));
             if is_latest || !self.router.may_have_missed_transactions() {
                 return Ok(is_latest);
             }

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::{Index, PeerId};
+use kotoba_consensus::{
+    placement::database::DatabaseId,
+    raft::{Index, PeerId},
+};
 use kotoba_node::{peers::ForwardError, routing::Router};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -53,6 +56,8 @@ pub(super) enum Call {
     },
     /// Asks for the node's term in the meta group, from feature level 10.
     Term,
+    /// Precedes a call for a database other than the default one.
+    Database(DatabaseId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -84,7 +89,11 @@ pub(super) async fn send(
     if router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
         return Ok(None);
     }
-    let request = postcard::to_allocvec(&call()).expect("plain data always encodes");
+    let request = match router.handle.database.id {
+        DatabaseId::DEFAULT => postcard::to_allocvec(&call()),
+        id => postcard::to_allocvec(&(Call::Database(id), call())),
+    };
+    let request = request.expect("plain data always encodes");
     if request.len() > REQUEST_BYTES_MAX {
         return Ok(None);
     }

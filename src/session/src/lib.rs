@@ -18,6 +18,7 @@ mod calls;
 mod closed;
 mod commit;
 mod contention;
+mod databases;
 mod effects;
 mod environment;
 #[cfg(feature = "fuzzing")]
@@ -38,20 +39,20 @@ mod timestamp;
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::raft::{GroupId, Term};
 use kotoba_isolation::{
     ReadSnapshot, TransactionOptions,
     memory::{Purpose, Reservation},
     shared_snapshot::SharedSnapshot,
 };
 use kotoba_node::{
+    handle::database::DatabaseState,
     probe::{self, Event},
     routing::Router,
     users::{Login, Users},
@@ -66,6 +67,7 @@ use kotoba_search::IndexDirectory;
 use kotoba_txn::{Attempt, Timestamp};
 use tokio::{sync::mpsc, time::Instant};
 
+pub use self::databases::Databases;
 use self::{
     closed::ClosingService,
     commit::{
@@ -74,7 +76,7 @@ use self::{
     },
     contention::LockService,
     locks::resolver::IntentResolver,
-    projection::ProjectionService,
+    projection::{ProjectionMemory, ProjectionService},
     read::transport::ReadService,
     schema::{cache::SchemaCache, registers::RegisterClient},
     search::SearchService,
@@ -82,6 +84,7 @@ use self::{
     supervision::{
         activity::{Activity, Client, Protocol},
         budget::Budget,
+        drain::Drain,
         registry::Registry,
     },
     timestamp::client::TimestampClient,
@@ -97,10 +100,11 @@ pub struct StatementFiles {
     pub csv: Option<Arc<dyn CsvFiles>>,
 }
 
-/// Begins, supervises and commits the transactions that a node coordinates.
+/// Begins, supervises and commits the transactions that a node coordinates in one database.
 #[derive(Debug)]
 pub struct TransactionManager {
     pub router: Arc<Router>,
+    databases: Weak<Databases>,
     timestamps: Arc<TimestampClient>,
     registers: Arc<RegisterClient>,
     proposer: Arc<Proposer>,
@@ -114,13 +118,13 @@ pub struct TransactionManager {
     window: Arc<timestamp::leader_window::Latest>,
     id_allocator: IdAllocator,
     locks: Arc<LockService>,
-    plans: PlanCache,
+    plans: Arc<PlanCache>,
     schema: SchemaCache,
     cardinality: CardinalityEstimator,
     known_labels: read::names::KnownLabels,
     projection: Arc<ProjectionService>,
     search: SearchService,
-    files: StatementFiles,
+    files: Arc<StatementFiles>,
     shared_snapshot: Mutex<SharedSnapshot>,
     closing: Arc<ClosingService>,
     /// The memory of all statements and transactions.
@@ -129,30 +133,56 @@ pub struct TransactionManager {
     feed_pool: Pool,
     budget: Budget,
     pub scheduler: Arc<Scheduler>,
-    registry: Registry,
+    registry: Arc<Registry>,
     pub users: Arc<Users>,
-    pub drain: supervision::drain::Drain,
+    pub drain: Arc<Drain>,
     /// The client of embedded and internal transactions.
     application: Arc<Client>,
     long_statements: LongStatements,
 }
 
+/// What the managers of all databases share.
+#[derive(Clone, Debug)]
+struct NodeResources {
+    /// Random, and so different after each restart.
+    nonce: u64,
+    budget: Budget,
+    pool: Pool,
+    feed_pool: Pool,
+    search_pool: Pool,
+    projection_memory: Arc<ProjectionMemory>,
+    plans: Arc<PlanCache>,
+    scheduler: Arc<Scheduler>,
+    files: Arc<StatementFiles>,
+    registry: Arc<Registry>,
+    users: Users,
+    drain: Arc<Drain>,
+}
+
 impl TransactionManager {
     /// Starts the coordinator, and the background tasks for the partitions that this node leads.
-    ///
-    /// # Errors
-    /// If the system provides no random bytes.
-    pub fn start(
+    fn start(
         router: Arc<Router>,
-        timestamps_wanted: mpsc::UnboundedReceiver<(GroupId, Term)>,
-        budget: Budget,
-        scheduler: Arc<Scheduler>,
-        files: StatementFiles,
+        databases: Weak<Databases>,
+        resources: NodeResources,
         index_directory: Option<IndexDirectory>,
-    ) -> Result<Arc<Self>, ClusterError> {
-        let own =
-            locks::resolver::coordinator_id(router.handle.shared.peer, u64::from_le_bytes(random_bytes()?));
-        let pool = Pool::new(budget.query_bytes);
+    ) -> Arc<Self> {
+        let NodeResources {
+            nonce,
+            budget,
+            pool,
+            feed_pool,
+            search_pool,
+            projection_memory,
+            plans,
+            scheduler,
+            files,
+            registry,
+            users,
+            drain,
+        } = resources;
+        let database = Arc::clone(&router.handle.database);
+        let own = locks::resolver::coordinator_id(router.peer(), nonce ^ u64::from(database.id.0) << 32);
         let (window, locks, cleanup_schedule) = (Arc::default(), Arc::default(), Arc::default());
         let timestamps =
             Arc::new(TimestampClient::new(Arc::clone(&router), Arc::clone(&window), Arc::clone(&locks)));
@@ -174,8 +204,12 @@ impl TransactionManager {
         let id_allocator = IdAllocator::new(Arc::clone(&router), Arc::clone(&registers), Arc::clone(&reads));
         let locks =
             Arc::new(LockService::new(Arc::clone(&router), Arc::clone(&reads), Arc::clone(&intents), locks));
-        let projection =
-            Arc::new(ProjectionService::new(Arc::clone(&router), Arc::clone(&timestamps), budget));
+        let projection = Arc::new(ProjectionService::new(
+            Arc::clone(&router),
+            Arc::clone(&timestamps),
+            budget,
+            projection_memory,
+        ));
         let closing = Arc::new(ClosingService::new(
             Arc::clone(&router),
             Arc::clone(&timestamps),
@@ -184,10 +218,11 @@ impl TransactionManager {
             Arc::clone(&projection),
         ));
         let transactions = Arc::new(Self {
-            schema: SchemaCache::new(Arc::clone(&router.handle.shared)),
+            schema: SchemaCache::new(Arc::clone(&database)),
             cardinality: CardinalityEstimator::new(Arc::clone(&router)),
-            registry: Registry::new(router.handle.shared.peer, own),
-            users: Arc::new(Users::new(Arc::clone(&router.handle.shared))),
+            registry,
+            databases,
+            users: Arc::new(users.of_database(database.id)),
             router,
             timestamps,
             registers,
@@ -201,45 +236,60 @@ impl TransactionManager {
             window,
             id_allocator,
             locks,
-            plans: PlanCache::new(budget.query_bytes / 16),
+            plans,
             known_labels: read::names::KnownLabels::default(),
             projection,
-            search: SearchService::new(&pool),
+            search: SearchService::new(search_pool),
             files,
             shared_snapshot: Mutex::default(),
             closing,
-            feed_pool: pool.child(),
+            feed_pool,
             pool,
             budget,
             scheduler,
-            drain: supervision::drain::Drain::default(),
+            drain,
             application: Arc::new(Client::new(Protocol::Embedded, Login::trusted(), None)),
             long_statements: LongStatements::default(),
         });
-        kotoba_runtime::spawn(timestamp::client::provide(
-            Arc::downgrade(&transactions.timestamps),
-            timestamps_wanted,
-        ));
         transactions.spawn_tasks(index_directory);
-        Ok(transactions)
+        transactions
     }
 
     fn spawn_tasks(self: &Arc<Self>, index_directory: Option<IndexDirectory>) {
-        self.router.peers.set_call_handler(Arc::new(peer_requests::Server(Arc::downgrade(self))));
+        let (handle, weak) = (&self.router.handle, || Arc::downgrade(self));
+        let database = || Arc::clone(&handle.database);
+        let wanted = handle.database.take_timestamps_wanted().expect("a database has one manager on a node");
+        handle.spawn(timestamp::client::provide(Arc::downgrade(&self.timestamps), wanted));
         let (hooks, asked) = mpsc::unbounded_channel();
         self.router.hooks.get_or_init(|| hooks);
-        kotoba_runtime::spawn(commit::single_writes::run(Arc::downgrade(self), asked));
-        kotoba_runtime::spawn(schema::catalogue::keep(Arc::downgrade(self)));
-        kotoba_runtime::spawn(timestamp::learner::keep_level(Arc::downgrade(self)));
-        kotoba_runtime::spawn(locks::cleanup::run(Arc::downgrade(&self.intents)));
-        kotoba_runtime::spawn(supervision::registry::watch_users(Arc::downgrade(self)));
+        handle.spawn(commit::single_writes::run(weak(), asked));
+        handle.spawn(schema::catalogue::keep(weak(), database()));
+        match handle.database.id.is_default() {
+            true => handle.spawn(timestamp::learner::keep_level(weak())),
+            false => handle.spawn(schema::control::follow(weak(), database())),
+        }
+        handle.spawn(locks::cleanup::run(Arc::downgrade(&self.intents), database()));
         ProjectionService::start(self);
-        kotoba_runtime::spawn(read::row_cache::run(Arc::downgrade(self)));
-        kotoba_runtime::spawn(history::retention::advance(Arc::downgrade(self)));
-        kotoba_runtime::spawn(history::retention::collect(Arc::downgrade(self)));
-        kotoba_runtime::spawn(history::purge::run(Arc::downgrade(self)));
+        handle.spawn(read::row_cache::run(weak(), database()));
+        handle.spawn(history::retention::advance(weak()));
+        handle.spawn(history::retention::collect(weak()));
+        handle.spawn(history::purge::run(weak()));
         self.closing.start();
         SearchService::start(self, index_directory);
+    }
+
+    pub fn database(&self) -> &Arc<DatabaseState> {
+        &self.router.handle.database
+    }
+
+    /// All databases of this node.
+    pub fn databases(&self) -> Result<Arc<Databases>, ClusterError> {
+        self.databases.upgrade().ok_or_else(supervision::drain::stopping)
+    }
+
+    /// The manager of the default database, whose registers have the cluster's users and settings.
+    fn cluster(&self) -> Result<Arc<Self>, ClusterError> {
+        Ok(Arc::clone(&self.databases()?.default))
     }
 
     /// Begins an internal transaction, which sees everything that was acknowledged before.
@@ -277,7 +327,7 @@ impl TransactionManager {
     }
 
     async fn fresh_snapshot(&self, until: Instant) -> Result<ReadSnapshot, ClusterError> {
-        let append_counts = *self.router.handle.shared.append_counts();
+        let append_counts = *self.router.handle.database.append_counts();
         ReadSnapshot::fresh(self, append_counts, self.timestamps.allocate_timestamp(until)).await
     }
 
@@ -334,9 +384,9 @@ impl TransactionManager {
         self.budget.full_copy
     }
 
-    /// Learns of every change of the registers that was acknowledged before the call.
+    /// Learns of every change of the users and settings that was acknowledged before the call.
     pub async fn refresh_registers(&self) -> Result<(), ClusterError> {
-        self.registers.latest_registers().await.map(drop)
+        self.cluster()?.registers.latest_registers().await.map(drop)
     }
 
     /// Runs a bounded step that has no checkpoints: on another thread if it is large, else inline.

@@ -33,15 +33,31 @@ impl CallHandler for Server {
         let Some(transactions) = self.0.upgrade() else { return reply.reply(Bytes::new()) };
         kotoba_runtime::spawn(async move {
             let within = transactions.router.deadline;
-            let served = timeout(within, transactions.serve_call(&request))
-                .await
-                .unwrap_or(Err(ClusterError::NoLeader));
+            let served = timeout(within, async {
+                let (manager, call) = decode(transactions, &request)?;
+                manager.serve_call(call).await
+            })
+            .await
+            .unwrap_or(Err(ClusterError::NoLeader));
             let response = served.unwrap_or_else(|error| match error.code() {
                 ErrorCode::TooLarge => Reply::TooLarge,
                 code => Reply::Failed { code: code.to_string(), message: error.to_string() },
             });
             reply.reply(postcard::to_allocvec(&response).expect("plain data always encodes").into());
         });
+    }
+}
+
+/// A call, and the manager of its database.
+fn decode(
+    default: Arc<TransactionManager>,
+    request: &[u8],
+) -> Result<(Arc<TransactionManager>, Call), ClusterError> {
+    match postcard::take_from_bytes(request).map_err(|_| unreadable())? {
+        (Call::Database(id), rest) => {
+            Ok((default.databases()?.for_peer(id)?, postcard::from_bytes(rest).map_err(|_| unreadable())?))
+        }
+        (call, _) => Ok((default, call)),
     }
 }
 
@@ -97,9 +113,10 @@ impl TransactionManager {
         Ok(v1::LookResponse { answers: vec![v1::LookAnswer { looked, ..v1::LookAnswer::default() }] })
     }
 
-    async fn serve_call(self: &Arc<Self>, request: &[u8]) -> Result<Reply, ClusterError> {
+    async fn serve_call(self: &Arc<Self>, call: Call) -> Result<Reply, ClusterError> {
         let memory = || self.reads.response_memory(bound!(READ_MEMORY_BYTES_MAX, 2048));
-        match postcard::from_bytes(request).map_err(|_| unreadable())? {
+        match call {
+            Call::Database(_) => Err(unreadable()),
             Call::FanOut(request) => self.reads.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
             Call::Timestamp { is_for_leader, registers_version } => {
                 let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };
@@ -113,7 +130,11 @@ impl TransactionManager {
             Call::LogEnd => Ok(Reply::LogEnd(self.router.handle.fence_request(FenceCommand::LogEnd).await)),
             Call::Barrier(fence) => Ok(Reply::Barrier(self.projection.serve_barrier(fence).await)),
             Call::Closed(partitions) => Ok(Reply::Closed(self.closing.serve_closed(&partitions))),
-            Call::Scrubbed => Ok(Reply::Scrubbed(self.scrubbed())),
+            Call::Scrubbed => {
+                // A node without a replica hears of the erasure only while the database is active.
+                self.database().touch();
+                Ok(Reply::Scrubbed(self.scrubbed()))
+            }
             Call::Read { window, request } => {
                 let request = v1::LookRequest::decode(Bytes::from(request)).map_err(|_| unreadable())?;
                 let response = Box::pin(self.answer_within(request, window, &memory())).await?;

@@ -48,7 +48,7 @@ impl TransactionManager {
         let shared = || self.shared_snapshot.lock().expect("no holder of this lock panics");
         let epoch_to_share = {
             let mut shared = shared();
-            let epoch = self.router.handle.shared.append_epoch.load(Acquire);
+            let epoch = self.router.handle.database.append_epoch.load(Acquire);
             match shared.lookup(epoch, after) {
                 SharedLookup::Hit(snapshot) => return Ok(self.reader(activity, snapshot)),
                 SharedLookup::Miss => None,

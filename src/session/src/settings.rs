@@ -14,11 +14,12 @@ impl TransactionManager {
     /// The settings as far as this node knows them.
     pub fn settings(&self) -> ClusterSettings {
         let shared = &self.router.handle.shared;
-        ClusterSettings::at_level(shared.level(), &shared.registers())
+        ClusterSettings::at_level(shared.level(), &shared.default_database.registers())
     }
 
     pub(crate) async fn change_setting(&self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
-        let changing = self.registers.change_register(Register::Settings, |bytes| {
+        let cluster = self.cluster()?;
+        let changing = cluster.registers.change_register(Register::Settings, |bytes| {
             let mut settings = ClusterSettings::decode(bytes);
             settings.set(name, value)?;
             Ok(Some(settings.encode()).filter(|changed| changed != bytes))
@@ -30,7 +31,7 @@ impl TransactionManager {
 impl Transaction {
     /// The rows of `db.settings`, with the transaction's own changes.
     pub(crate) async fn settings_rows(&self) -> Result<Vec<Vec<Value>>, ClusterError> {
-        self.manager.registers.latest_registers().await?;
+        self.manager.refresh_registers().await?;
         let mut settings = self.manager.settings();
         for change in self.deferred() {
             if let DeferredChange::Setting(name, value) = change {

@@ -15,6 +15,7 @@ pub(super) enum Workload {
     MadsimTransactions,
     MadsimOperations,
     MadsimOneNode,
+    MadsimDatabases,
     MadsimUpgrade,
 }
 
@@ -50,6 +51,7 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
         Layer::Transactions => {
             &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
+        Layer::Databases => &[(Workload::MadsimDatabases, 100)],
         Layer::Node => &[
             (MadsimTransactions, 33),
             (MadsimOperations, 20),
@@ -63,8 +65,13 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
 
 impl Workload {
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let madsim =
-            [Self::MadsimTransactions, Self::MadsimOperations, Self::MadsimOneNode, Self::MadsimUpgrade];
+        let madsim = [
+            Self::MadsimTransactions,
+            Self::MadsimOperations,
+            Self::MadsimOneNode,
+            Self::MadsimUpgrade,
+            Self::MadsimDatabases,
+        ];
         MachineName::value_variants().iter().copied().map(Self::World).chain(madsim)
     }
 
@@ -75,6 +82,7 @@ impl Workload {
             Self::MadsimOperations => "madsim-operations",
             Self::MadsimOneNode => "madsim-one-node",
             Self::MadsimUpgrade => "madsim-upgrade",
+            Self::MadsimDatabases => "madsim-databases",
         }
     }
 
@@ -86,7 +94,7 @@ impl Workload {
     pub(super) fn machine(self) -> MachineName {
         match self {
             Self::World(machine) => machine,
-            Self::MadsimOperations => MachineName::Registers,
+            Self::MadsimOperations | Self::MadsimDatabases => MachineName::Registers,
             Self::MadsimTransactions | Self::MadsimOneNode | Self::MadsimUpgrade => MachineName::Transactions,
         }
     }
@@ -97,6 +105,7 @@ impl Workload {
             machine: Some(self.machine()).filter(|machine| *machine != MachineName::default()),
             one_node: self == Self::MadsimOneNode,
             upgrade: self == Self::MadsimUpgrade,
+            databases: self == Self::MadsimDatabases,
             ..Subject::default()
         }
     }

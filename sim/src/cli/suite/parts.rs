@@ -51,6 +51,7 @@ pub(super) fn all() -> Vec<Part> {
     let madsim = Subject { engine: Some(Engine::Madsim), ..Subject::default() };
     let transactions = Subject { machine: Some(MachineName::Transactions), ..madsim.clone() };
     let upgrade = Subject { upgrade: true, ..transactions.clone() };
+    let databases = Subject { databases: true, ..madsim.clone() };
     let one_node = Subject { one_node: true, ..transactions.clone() };
     let seeds = |weight| Work::Seeds { weight };
     parts.extend([
@@ -64,7 +65,8 @@ pub(super) fn all() -> Vec<Part> {
         part("madsim transactions", &transactions, seeds(28)),
         part("madsim upgrade", &upgrade, seeds(8)),
         part("madsim one node", &one_node, seeds(6)),
-        part("madsim operations", &madsim, seeds(14)),
+        part("madsim databases", &databases, seeds(4)),
+        part("madsim operations", &madsim, seeds(10)),
     ]);
     parts
 }

@@ -47,6 +47,9 @@ struct Arguments {
     /// Nodes begin at a lower feature level, and are upgraded among the faults.
     #[arg(long, conflicts_with = "regions")]
     upgrade: bool,
+    /// Tenants create, use and drop databases.
+    #[arg(long, conflicts_with_all = ["transactions", "upgrade"])]
+    databases: bool,
     /// An availability scenario, in place of drawn faults.
     #[arg(long, conflicts_with_all = ["transactions", "benchmark", "regions", "one_node", "upgrade"])]
     availability: Option<Scenario>,
@@ -97,6 +100,7 @@ pub fn main() -> ExitCode {
         regions,
         one_node,
         upgrade,
+        databases,
         availability,
         scaling,
         fault_seconds,
@@ -129,7 +133,8 @@ pub fn main() -> ExitCode {
     let settings = Settings { seed, setup, transactions, regions, schedule, history };
     let trial =
         availability.map(|scenario| Trial { scenario, seed, duration: Duration::from_secs(fault_seconds) });
-    let nodes = Nodes { only_one: one_node, to_be_upgraded: upgrade, trial, scaling };
+    let nodes =
+        Nodes { only_one: one_node, to_be_upgraded: upgrade, has_databases: databases, trial, scaling };
     let (mut outcome, feedback) = run_on(nodes, &settings, mutations.unwrap_or_default());
     let feedback = if tells_feedback { feedback } else { Feedback::default() };
     if !tell_choices {

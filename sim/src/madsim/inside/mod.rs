@@ -27,6 +27,7 @@ mod scenario;
 mod store;
 mod stream;
 mod swarm;
+mod tenants;
 mod transactions;
 mod upgrade;
 mod verdict;

@@ -11,8 +11,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use audit::Audit;
+pub(super) use audit::{Loss, stored_commits};
 use kotoba_db_cluster::{
     multiraft::{GroupMessage, Node, NodeInput, NodeOutput},
+    placement::database::DatabaseId,
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Input, Message, Now, Output, Position,
         ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
@@ -42,9 +45,6 @@ use crate::{
     },
     madsim::outcome::Failure,
 };
-
-use audit::Audit;
-pub(super) use audit::{Loss, stored_commits};
 
 /// Watches all nodes of a run.
 #[derive(Clone, Default)]
@@ -182,7 +182,7 @@ impl Overseer {
     /// Whether these machines hold a quorum of every group, whichever members are in force.
     pub(super) fn have_quorum(&self, core: &[NodeId]) -> bool {
         let overseen = self.lock();
-        overseen.in_force.iter().all(|(&group, members)| {
+        overseen.unpurged().all(|(&group, members)| {
             members.have_quorum(|voter| {
                 overseen.places.get(&(group, voter)).is_some_and(|machine| core.contains(machine))
             })
@@ -192,7 +192,7 @@ impl Overseer {
     /// Whether every group gets by without what a machine's disk holds.
     pub(super) fn gets_by_without(&self, machine: NodeId) -> bool {
         let overseen = self.lock();
-        overseen.in_force.iter().all(|(&group, members)| {
+        overseen.unpurged().all(|(&group, members)| {
             let own = (group, ReplicaId(0))..=(group, ReplicaId(u64::MAX));
             // Whose directory is lost leaves; everybody else stays.
             let wanted: Vec<_> = overseen.places.range(own).map(|((_, replica), _)| *replica).collect();
@@ -207,7 +207,7 @@ impl Overseer {
     pub(super) fn misses_something(&self) -> bool {
         let overseen = self.lock();
         overseen.machines.values().any(|watched| watched.damaged)
-            || overseen.in_force.iter().any(|(&group, members)| {
+            || overseen.unpurged().any(|(&group, members)| {
                 members.any_voter(|voter| !overseen.places.contains_key(&(group, *voter)))
             })
     }
@@ -315,6 +315,14 @@ impl Overseen {
             }
             Moment::Applied { group, index, digest } => self.applied(machine, group, index, digest),
         }
+    }
+
+    /// The groups, without those of databases that no node holds any more.
+    fn unpurged(&self) -> impl Iterator<Item = (&GroupId, &InForce)> {
+        let is_held = |group: GroupId| self.places.keys().any(|(held, _)| *held == group);
+        self.in_force
+            .iter()
+            .filter(move |(group, _)| DatabaseId::of(**group).is_default() || is_held(**group))
     }
 
     fn of(&mut self, machine: NodeId) -> &mut Watched {

@@ -56,6 +56,8 @@ pub(super) struct Profile {
     pub(super) scaling: bool,
     /// The availability trial that takes the place of drawn faults.
     pub(super) trial: Option<Trial>,
+    /// Tenants create, use and drop databases.
+    pub(super) databases: bool,
     /// The feature level that nodes can do until they are upgraded.
     pub(super) first_level: FeatureLevel,
 }
@@ -75,6 +77,7 @@ impl Profile {
             regions: false,
             scaling: false,
             trial: None,
+            databases: false,
             first_level: FeatureLevel::CURRENT,
         }
     }
@@ -82,7 +85,7 @@ impl Profile {
     /// Draws a run with faults. Its timeouts are short, because an idle second costs as much as ten commits.
     pub(super) fn draw(choices: &mut Chooser, setup: Setup, nodes: Nodes, transactions: bool) -> Self {
         let (mut profile, picker) = (Self::healthy(setup), &mut Picker(choices));
-        profile.transactions = transactions;
+        (profile.transactions, profile.databases) = (transactions, nodes.has_databases);
         profile.swarm = Swarm::draw(picker, transactions, nodes, setup.scale);
         let shared = &mut profile.shared;
         swarm::draw_faults(picker, shared, transactions);
@@ -96,6 +99,10 @@ impl Profile {
         shared.patience = (picker.millis("attempt", &[500, 200, 1_500]), picker.pick("attempts", &[4, 2, 1]));
         if setup.scale != Scale::Benchmark {
             shared.hosts = if nodes.only_one { 1 } else { picker.pick("nodes", &[3, 3, 3, 3, 3, 2, 4, 5]) };
+            if nodes.has_databases && !nodes.only_one {
+                // From four on, a node lacks some databases' replicas.
+                shared.hosts = picker.pick("nodes with databases", &[4, 3, 4, 5, 2]);
+            }
             shared.groups = picker.pick("partitions", &[2, 2, 3, 1, 2, 3, 4]);
             if profile.swarm.has(Feature::FiniteDisks) {
                 (shared.hosts, shared.groups) = (shared.hosts.max(4), shared.groups + 2);

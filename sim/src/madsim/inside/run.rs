@@ -70,6 +70,7 @@ pub fn run(settings: &Settings) -> Outcome {
 pub(super) struct Nodes {
     pub(super) only_one: bool,
     pub(super) to_be_upgraded: bool,
+    pub(super) has_databases: bool,
     pub(super) trial: Option<Trial>,
     /// So many, whose messages are counted.
     pub(super) scaling: Option<u8>,

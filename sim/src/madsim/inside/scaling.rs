@@ -7,6 +7,7 @@ use std::time::Duration;
 use kotoba_db_cluster::{
     client::{Client, ClientOptions},
     error::ClusterError,
+    placement::PartitionId,
     query::{Map, Value},
 };
 use madsim::{
@@ -34,7 +35,10 @@ const STATEMENTS: usize = 400;
 /// A read under a fence calls at most four of the meta group's seven voters, however many nodes there are.
 const FENCED_MESSAGES_MAX: f64 = 10.0;
 
-/// A client of each node, on a machine of its own.
+/// Databases of one partition, each with one client.
+const DATABASES: usize = 36;
+
+/// The clients, each with its machine: first one of each node, and then one of each database.
 struct Stage<'a> {
     cluster: &'a Cluster,
     clients: Vec<(NodeHandle, Client)>,
@@ -94,7 +98,38 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     // Each node indexes the key.
     stage.run_all(READ, 1).await?;
     stage.measure("update by unique key, one client a node", UPDATE, 1).await?;
-    stage.measure("update by unique key, 16 clients a node", UPDATE, 16).await.map(drop)
+    stage.measure("update by unique key, 16 clients a node", UPDATE, 16).await?;
+
+    let (machine, client) = stage.clients[0].clone();
+    let tenants =
+        machine.spawn(create_databases(client)).await.expect("nobody kills clients").map_err(broken)?;
+    stage.clients = tenants.into_iter().map(|tenant| (machine.clone(), tenant)).collect();
+    stage.run_all(READ, 1).await?;
+    stage.measure("lookup in 36 databases", READ, 1).await?;
+    stage.measure("update in 36 databases", UPDATE, 1).await.map(drop)
+}
+
+/// Returns a client at each database's leader.
+async fn create_databases(client: Client) -> Result<Vec<Client>, ClusterError> {
+    let (names, mut tenants) =
+        (Vec::from_iter((0..DATABASES).map(|number| format!("db{number}"))), Vec::new());
+    for name in &names {
+        for text in [
+            format!("CREATE DATABASE {name}"),
+            format!("USE {name} {UNIQUE}"),
+            format!("USE {name} {CREATE}"),
+        ] {
+            run(&client, &text, 0..1).await?;
+        }
+    }
+    sleep(2 * IDLE).await;
+    for name in &names {
+        let leader = client.database(name).await?.leader_of(PartitionId(0));
+        tenants.push(
+            Client::connect(Vec::from_iter(leader), ClientOptions::default()).await?.database(name).await?,
+        );
+    }
+    Ok(tenants)
 }
 
 impl Stage<'_> {
@@ -128,7 +163,7 @@ impl Stage<'_> {
         let each: Vec<_> =
             counts.map(|((now, then), idle)| (now - then - idle * seconds) / statements).collect();
         let (all, busiest) = (each.iter().sum::<f64>() / 2.0, each.iter().copied().fold(0.0, f64::max));
-        let nodes = self.clients.len();
+        let nodes = self.idle_rates.len();
         self.cluster.tell(
             "figure",
             &format!("{nodes:>2} nodes  {name}: {all:.1} messages, {busiest:.1} at the busiest node"),

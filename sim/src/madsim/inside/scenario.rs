@@ -33,6 +33,7 @@ use super::{
     registers::Ask,
     scaling,
     swarm::Feature,
+    tenants::Tenants,
     transactions::Workload,
     upgrade,
     verdict::{self, Judged},
@@ -168,6 +169,10 @@ impl Stage {
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
         let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
+        let tenants = match profile.databases {
+            true => Some(Tenants::create(&self.cluster, &self.run).await?),
+            false => None,
+        };
         if profile.swarm.has(Feature::StorageDrills)
             && super::cluster::has_small_storage(profile)
             && !is_upgraded
@@ -204,11 +209,13 @@ impl Stage {
         if is_upgraded {
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
+        let tenants = tenants.map(Tenants::start);
         self.run_rounds(&chaos, workload.as_ref(), shortage.as_ref()).await;
         if let Some(shortage) = shortage {
             shortage.end(load).await?;
         }
-        if profile.swarm.has(Feature::BareQuorum) {
+        // A core that was drawn for the groups of one moment may lack a quorum of the next database.
+        if profile.swarm.has(Feature::BareQuorum) && !profile.databases {
             self.run_core(&clients, workload.as_ref()).await?;
         }
         let client = self.heal(&observer, client, &clients).await?;
@@ -219,6 +226,9 @@ impl Stage {
         let (registers, book) = clients.stop().await;
         if let Some(workload) = &mut workload {
             workload.stop().await;
+        }
+        if let Some(tenants) = tenants {
+            tenants.finish(&self.overseer).await?;
         }
         self.export(&book);
         let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());

@@ -52,6 +52,7 @@ pub(super) struct AuditedStore {
     store: RedbStore,
     overseer: Overseer,
     partitions: u32,
+    has_databases: bool,
     /// Whether its replicas take room on a finite disk.
     has_weight: bool,
     /// One in so many requests begins a flush, which ends with the next request. `None`: each flushes at once.
@@ -76,7 +77,15 @@ impl AuditedStore {
         flush_every: Option<u64>,
     ) -> Self {
         let (partitions, has_weight) = (profile.shared.groups, profile.swarm.has(Feature::FiniteDisks));
-        let audited = Self { store, overseer, partitions, has_weight, flush_every, flushes: Arc::default() };
+        let audited = Self {
+            store,
+            overseer,
+            partitions,
+            has_databases: profile.databases,
+            has_weight,
+            flush_every,
+            flushes: Arc::default(),
+        };
         audited.weigh();
         audited.overseer.store_opened(node(), audited.applied());
         audited
@@ -84,7 +93,8 @@ impl AuditedStore {
 
     fn weigh(&self) {
         if self.has_weight {
-            let replicas = self.applied().keys().filter(|group| **group != GroupId::META).count();
+            let replicas =
+                self.applied().keys().filter(|group| (1..=self.partitions).contains(&group.0)).count();
             simulator::<Disks>().set_stored(node(), replicas as u64 * REPLICA_BYTES);
         }
     }
@@ -95,7 +105,22 @@ impl AuditedStore {
 
     fn applied(&self) -> AppliedIndexes {
         let applied = |group| Some((group, graph::applied(&self.store, group).ok()??.position.index));
-        (0..=self.partitions).map(GroupId).filter_map(applied).collect()
+        let next = |group: &GroupId| self.first_group_from(GroupId(group.0 + 1));
+        let others = std::iter::successors(
+            self.has_databases.then(|| next(&GroupId(self.partitions))).flatten(),
+            next,
+        );
+        (0..=self.partitions).map(GroupId).chain(others).filter_map(applied).collect()
+    }
+
+    fn first_group_from(&self, first: GroupId) -> Option<GroupId> {
+        let (range, mut found) =
+            (KeyRange { start: graph::group_prefix(first).to_vec(), ..KeyRange::prefix(&[0x7f]) }, None);
+        let mut visit = |key: &[u8], _: &[u8]| {
+            found = key.first_chunk().map(|prefix| GroupId(u32::from_be_bytes(*prefix)));
+            ControlFlow::Break(())
+        };
+        self.store.scan(&range, Order::Ascending, &mut visit).ok().and(found)
     }
 
     fn flush(

@@ -893,4 +893,14 @@ mutants! {
         "an entry that goes bad while its leader runs, in a quiet group";
     M438 Node Liveness "a lock holder that changes its footprint unblocks no earlier waiter",
         "two retries that wait for each other's hot keys";
+    M439 Databases Linearizability "a drop frees the name without sealing the partitions",
+        "a node that has not heard of the drop";
+    M440 Databases Linearizability "a sealed partition takes writes",
+        "a write at a node that has not heard of the drop";
+    M441 Databases Linearizability "a sealed partition serves strong reads",
+        "a read at a node that has not heard of the drop";
+    M442 Databases Liveness "nobody resumes a database's job",
+        "a coordinator that dies during a drop";
+    M443 Databases Linearizability "an unknown name is refused without asking the meta group",
+        "a statement at another node right after the creation";
 }

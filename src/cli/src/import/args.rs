@@ -24,7 +24,7 @@ pub(crate) struct ImportArgs {
     #[command(flatten)]
     pub(super) options: Options,
     /// Writes a backup for `restore` into this empty directory, and needs no cluster: the fastest way to a new one.
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["endpoints", "user", "password_file"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["endpoints", "database", "user", "password_file"])]
     pub(super) to_backup: Option<PathBuf>,
     /// The partitions of that backup [default: 64].
     #[arg(long, value_name = "N", requires = "to_backup")]

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, process::ExitCode, sync::Arc};
 
 use kotoba_client::{Client, Part, Statements};
-use kotoba_query::{Map, Statement};
+use kotoba_query::{Map, Privilege, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode, of_statement},
     types::QueryOptions,
@@ -41,8 +41,10 @@ struct Pending {
     parameters: Arc<Map>,
 }
 
-struct Runner<'r> {
-    client: &'r Client,
+struct Runner {
+    client: Client,
+    /// What the pending statements name in `USE`.
+    used: Option<String>,
     parameters: Arc<Map>,
     pending: Vec<Pending>,
     is_explicit: bool,
@@ -78,7 +80,8 @@ pub(super) async fn run(
         stopped::advise(STOPPED);
         let progress = Progress::new("statements", statements);
         let mut runner = Runner {
-            client,
+            client: client.clone(),
+            used: None,
             parameters: Arc::default(),
             pending: Vec::new(),
             is_explicit: false,
@@ -120,7 +123,9 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
                 statements += 1;
                 progress.one_more();
                 dialects::track_temporary_label(&text, leftover);
-                Statement::parse(&text).map(drop).map_err(|error| of_statement(error.code, &error.message))
+                Statement::parse_for_any_database(&text)
+                    .map(drop)
+                    .map_err(|error| of_statement(error.code, &error.message))
             }
             Item::Command(Command::Begin) => {
                 begun.replace(line).map_or(Ok(()), |_| Err(wrong("a transaction is open already")))
@@ -133,7 +138,9 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
             }
             Item::Command(Command::Unknown(command)) => Err(shell::unknown(&command)),
             Item::Command(Command::Exit) => break,
-            Item::Command(Command::Param(_) | Command::Help | Command::History | Command::Nothing) => Ok(()),
+            Item::Command(
+                Command::Param(_) | Command::Use(_) | Command::Help | Command::History | Command::Nothing,
+            ) => Ok(()),
         };
         checked.map_err(at(format_args!("line {line}")))?;
     }
@@ -148,7 +155,7 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
     Ok(statements)
 }
 
-impl Runner<'_> {
+impl Runner {
     async fn script(&mut self, text: &Text) -> Result<(), ClusterError> {
         for item in Script::new(text)? {
             match item? {
@@ -169,8 +176,15 @@ impl Runner<'_> {
                         self.commit().await?;
                     }
                     let assigned =
-                        parameters::assign(self.client, &text, Arc::make_mut(&mut self.parameters)).await;
+                        parameters::assign(&self.client, &text, Arc::make_mut(&mut self.parameters)).await;
                     assigned.map_err(|error| self.failure(line, &error))?;
+                }
+                (line, Item::Command(Command::Use(name))) => {
+                    let switched = shell::switched(&self.client, &name, self.is_explicit).await;
+                    if let Some(other) = switched.map_err(|error| self.failure(line, &error))? {
+                        self.commit().await?;
+                        self.client = other;
+                    }
                 }
                 (_, Item::Command(Command::Exit)) => break,
                 (_, Item::Command(_)) => {}
@@ -180,8 +194,15 @@ impl Runner<'_> {
     }
 
     async fn statement(&mut self, statement: Pending) -> Result<(), ClusterError> {
-        // A schema command takes effect by itself, so it must not be part of what is retried.
-        let is_alone = dialects::is_schema_command(&statement.text)
+        let parsed = Statement::parse_for_any_database(&statement.text).ok();
+        let used = parsed.as_ref().and_then(Statement::database).map(str::to_owned);
+        if std::mem::replace(&mut self.used, used) != self.used && !self.is_explicit {
+            self.commit().await?;
+        }
+        // A command takes effect by itself, so it must not be part of what is retried.
+        let is_alone = parsed
+            .is_some_and(|parsed| parsed.is_administration() || parsed.privilege() == Privilege::Schema)
+            || dialects::is_schema_command(&statement.text)
             || (!self.is_explicit && statement.text.to_ascii_uppercase().contains("TRANSACTIONS"));
         if !is_alone {
             self.pending.push(statement);

@@ -14,7 +14,8 @@ mod snapshot;
 use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
 
 use kotoba_client::{Client, Part, Statements};
-use kotoba_query::Map;
+use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
+use kotoba_query::{Map, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{QueryOptions, ReadLevel},
@@ -119,6 +120,7 @@ impl Scope {
             let (line, item) = item?;
             let place = at(format!("line {line}"));
             match &item {
+                item if leaves_database(item) => has_own = true,
                 Item::Statement(_) => statements += 1,
                 Item::Command(Command::Begin | Command::Source(_)) => has_own = true,
                 Item::Command(Command::Commit | Command::Rollback) if !has_own => {
@@ -135,6 +137,19 @@ impl Scope {
             Some(item) if count == 1 && !has_own => Ok(Self::Single(item)),
             Some(_) => Ok(if statements > 1 && !has_own { Self::Whole } else { Self::Each }),
         }
+    }
+}
+
+/// Whether a script names a further database. No transaction spans two.
+fn leaves_database(item: &Item) -> bool {
+    let is_further = |name: &str| !["", DEFAULT_NAME, SYSTEM_NAME].contains(&name);
+    match item {
+        Item::Command(Command::Use(name)) => is_further(name),
+        Item::Statement(text) if text.split_whitespace().any(|word| word.eq_ignore_ascii_case("USE")) => {
+            Statement::parse_for_any_database(text)
+                .is_ok_and(|statement| statement.database().is_some_and(is_further))
+        }
+        _ => false,
     }
 }
 

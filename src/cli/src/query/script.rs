@@ -21,6 +21,8 @@ pub(crate) enum Command {
     Rollback,
     Param(String),
     Source(String),
+    /// The name is in lower case.
+    Use(String),
     /// There is one database, and indexes need no waiting.
     Nothing,
     Help,
@@ -144,7 +146,7 @@ impl Splitter {
                 return behind;
             }
             "source" => (Command::Source(argument().trim_matches(['"', '\'']).to_owned()), ""),
-            "use" if ["neo4j", "system", ""].contains(&argument()) => (Command::Nothing, ""),
+            "use" => (Command::Use(argument().trim_matches('`').to_ascii_lowercase()), ""),
             _ => (Command::Unknown(rest.trim().chars().take(80).collect()), ""),
         };
         items.push((self.line, Item::Command(command)));
@@ -216,7 +218,7 @@ pub(super) fn items(text: &str) -> Vec<Located> {
 pub(crate) fn looks_like_cypher(head: &str) -> bool {
     match items(head).first() {
         Some((_, Item::Command(command))) => {
-            matches!(command, Command::Begin | Command::Param(_) | Command::Nothing)
+            matches!(command, Command::Begin | Command::Param(_) | Command::Use(_) | Command::Nothing)
         }
         Some((_, Item::Statement(statement))) => {
             let start = statement

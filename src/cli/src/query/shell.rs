@@ -7,6 +7,7 @@ use std::{
 };
 
 use kotoba_client::{Client, Statements};
+use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_query::{Identifier, Literal, Map};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
@@ -30,6 +31,7 @@ A statement ends with a semicolon. Commands end with their line:
   :param NAME => 1   sets $NAME to the value of an expression; so does :param {NAME: 1}
   :param             lists the parameters, and :param clear forgets them
   :source FILE       runs a file
+  :use NAME          goes on in another database
   :history           lists earlier statements
   :help              shows this
   :exit              ends, as ctrl-d does
@@ -46,7 +48,7 @@ enum Transaction {
 }
 
 pub(super) struct Shell<'s> {
-    client: &'s Client,
+    client: Client,
     pub(super) parameters: Map,
     settings: Settings,
     encoding: Option<&'s str>,
@@ -71,8 +73,28 @@ pub(super) fn no_transaction() -> ClusterError {
 /// The error for a command that does not exist.
 pub(crate) fn unknown(command: &str) -> ClusterError {
     usage(format!(
-        "{command:?} is unknown: the commands are :begin, :commit, :rollback, :param, :source, :history, :help and :exit"
+        "{command:?} is unknown: the commands are :begin, :commit, :rollback, :param, :source, :use, :history, :help and :exit"
     ))
+}
+
+/// The client after `:use`, unless it stays in its database. The commands of `system` run in any.
+pub(crate) async fn switched(
+    client: &Client,
+    name: &str,
+    is_in_transaction: bool,
+) -> Result<Option<Client>, ClusterError> {
+    if name == SYSTEM_NAME {
+        return Ok(None);
+    }
+    let other = client.database(if name.is_empty() { DEFAULT_NAME } else { name }).await?;
+    let id_of = async |client: &Client| client.refresh().await.map(|config| config.cluster_id);
+    match Some(id_of(&other).await?) == id_of(client).await.ok() {
+        true => Ok(None),
+        false if is_in_transaction => {
+            Err(usage("a transaction uses one database: end it with :commit or :rollback"))
+        }
+        false => Ok(Some(other)),
+    }
 }
 
 impl<'s> Shell<'s> {
@@ -82,7 +104,14 @@ impl<'s> Shell<'s> {
         settings: Settings,
         encoding: Option<&'s str>,
     ) -> Self {
-        Self { client, parameters, settings, encoding, transaction: Transaction::None, sources: 0 }
+        Self {
+            client: client.clone(),
+            parameters,
+            settings,
+            encoding,
+            transaction: Transaction::None,
+            sources: 0,
+        }
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
@@ -120,15 +149,25 @@ impl<'s> Shell<'s> {
                 }
             }
             Item::Command(Command::Param(text)) => {
-                parameters::assign(self.client, &text, &mut self.parameters).await?;
+                parameters::assign(&self.client, &text, &mut self.parameters).await?;
             }
             Item::Command(Command::Source(path)) => return Box::pin(self.source(&expand_home(&path))).await,
+            Item::Command(Command::Use(name)) => self.use_database(&name).await?,
             Item::Command(Command::Help) => output::line(HELP)?,
             Item::Command(Command::Nothing | Command::History) => {}
             Item::Command(Command::Exit) => return Ok(ControlFlow::Break(())),
             Item::Command(Command::Unknown(command)) => return Err(unknown(&command)),
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    async fn use_database(&mut self, name: &str) -> Result<(), ClusterError> {
+        let Some(other) = switched(&self.client, name, self.is_in_transaction()).await? else {
+            return Ok(());
+        };
+
+        (self.client, self.settings.snapshot.after) = (other, Default::default());
+        Ok(())
     }
 
     pub(super) async fn begin(&mut self) -> Result<(), ClusterError> {

@@ -207,7 +207,10 @@ impl Engine {
         let is_lost = |flight: &Flight| matches!(flight.stage, Stage::Sent { lane: on, .. } if on == lane);
         let lost: Vec<u64> =
             self.window.iter().filter(|(_, flight)| is_lost(flight)).map(|(id, _)| id).collect();
-        let (is_denied, nodes) = (error.code() == ErrorCode::PermissionDenied, self.lanes.len());
+        let (is_denied, nodes) = (
+            matches!(error.code(), ErrorCode::PermissionDenied | ErrorCode::DatabaseNotFound),
+            self.lanes.len(),
+        );
         for id in lost {
             let Some(flight) = self.window.flight(id) else { continue };
             flight.trace.note(error.clone());

@@ -105,16 +105,27 @@ pub fn preferred_leaders(
     };
     let first = map.groups.iter().filter_map(|group| Some((group.group, *candidates_of(group).first()?)));
     let mut leaders: BTreeMap<_, _> = first.insert_all();
-    if let ([meta, partition], true) = (&map.groups[..], level >= FeatureLevel::COMMIT_IDS) {
+    let (controls, partitions): (Vec<_>, Vec<_>) =
+        map.database_groups().iter().partition(|group| group.group.is_control());
+    let (groups, candidates): (Vec<_>, Vec<_>) =
+        partitions.iter().map(|group| (group.group, candidates_of(group))).unzip();
+    balance_leaders(&groups, &candidates, &mut leaders);
+    for control in controls {
+        let of_first = leaders.get(&crate::raft::GroupId(control.group.0 + 1)).copied();
+        leaders.extend(
+            of_first.filter(|peer| candidates_of(control).contains(peer)).map(|peer| (control.group, peer)),
+        );
+    }
+    if let ([meta, partition], true) = (map.default_groups(), level >= FeatureLevel::COMMIT_IDS) {
         let both = candidates_of(meta).into_iter().find(|peer| candidates_of(partition).contains(peer));
-        both.inspect(|peer| leaders.values_mut().for_each(|leader| *leader = *peer));
+        both.inspect(|peer| leaders.extend([(meta.group, *peer), (partition.group, *peer)]));
         return leaders;
     }
     if !is_balanced(map, level) {
         return leaders;
     }
     let (groups, mut candidates): (Vec<_>, Vec<_>) =
-        map.partitions().map(|group| (group.group, candidates_of(group))).unzip();
+        map.default_groups()[1..].iter().map(|group| (group.group, candidates_of(group))).unzip();
     let willing: BTreeSet<_> =
         candidates.iter().flatten().copied().filter(|peer| is_willing(*peer)).insert_all();
     if level >= FeatureLevel::COMMIT_IDS && willing.len() >= DEDICATED_ORACLE_NODES {
@@ -124,13 +135,24 @@ pub fn preferred_leaders(
             leaders.insert(*group, peers[0]);
         }
     }
+    balance_leaders(&groups, &candidates, &mut leaders);
+    leaders
+}
+
+/// Evens out the leaders of some groups, each of which begins with its first candidate.
+#[cfg(any(feature = "node", test))]
+fn balance_leaders(
+    groups: &[crate::raft::GroupId],
+    candidates: &[Vec<PeerId>],
+    leaders: &mut BTreeMap<crate::raft::GroupId, PeerId>,
+) {
     let mut shares = Shares::empty(candidates.iter().flatten().copied());
     for (partition, peers) in candidates.iter().enumerate() {
         peers.first().inspect(|peer| _ = shares.of(**peer).insert(partition));
     }
     let mut stuck = BTreeSet::new();
     while let Some(pair) = shares.worst_pair(&stuck) {
-        let Some(path) = augmenting_path(&shares, &candidates, pair) else {
+        let Some(path) = augmenting_path(&shares, candidates, pair) else {
             stuck.insert(pair);
             continue;
         };
@@ -139,7 +161,6 @@ pub fn preferred_leaders(
             leaders.insert(groups[partition], step[1]);
         }
     }
-    leaders
 }
 
 /// The shortest chain of hand-overs that takes one leadership from a donor and gives one to a recipient.

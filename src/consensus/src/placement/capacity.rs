@@ -30,7 +30,11 @@ impl Capacities {
     #[must_use]
     pub fn partition_bytes(&self, state: &MetaState) -> Option<u64> {
         let average = |(peer, capacity): (&PeerId, &Capacity)| {
-            let held = state.map.partitions().filter(|group| group.living_at(*peer).is_some()).count();
+            let held = state
+                .map
+                .partitions()
+                .filter(|group| !group.group.is_control() && group.living_at(*peer).is_some())
+                .count();
             capacity.stored_bytes.checked_div(held as u64)
         };
         self.0.iter().filter(|(peer, _)| !peer.is_tie_breaker()).filter_map(average).max()

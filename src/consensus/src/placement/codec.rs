@@ -194,13 +194,16 @@ fn check_map_shape(map: &PartitionMap, replication_factor: u32) -> Result<(), &'
     if !(1..=REPLICATION_FACTOR_MAX).contains(&replication_factor) {
         return Err("the replication factor is out of range");
     }
-    if map.groups.len() != map.partition_count as usize + 1 {
+    let is_default = |group: &&GroupDescriptor| super::database::DatabaseId::of(group.group).is_default();
+    if map.groups.iter().filter(is_default).count() != map.partition_count as usize + 1 {
         return Err("there is not one group for each partition and the meta group");
     }
-    for (number, group) in (0..).zip(&map.groups) {
-        if group.group != GroupId(number) {
-            return Err("the groups are not in order");
-        }
+    if !map.groups.is_sorted_by(|first, second| first.group < second.group)
+        || map.groups[map.partition_count as usize].group != GroupId(map.partition_count)
+    {
+        return Err("the groups are not in order");
+    }
+    for group in &map.groups {
         if group.data_voters().next().is_none() || group.replicas.len() + group.learners.len() > MEMBERS_MAX {
             return Err("a group has no replica, or too many");
         }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::PartitionId;
+use super::{PartitionId, database::DatabaseId};
 use crate::raft::{Configuration, GroupId, PeerId, ReplicaId};
 
 /// A replica and the data directory it lives in.
@@ -149,7 +149,7 @@ pub struct PartitionMap {
     pub epoch: u64,
     /// How many partitions there are. Never changes.
     pub partition_count: u32,
-    /// The meta group, then every partition in order: the group's number is its place here.
+    /// The meta group, then every partition in order: the group's number is its place here. The groups of further databases follow.
     pub groups: Vec<GroupDescriptor>,
 }
 
@@ -157,7 +157,41 @@ impl PartitionMap {
     /// Who replicates `group`.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Option<&GroupDescriptor> {
-        self.groups.get(usize::try_from(group.0).ok()?)
+        Some(&self.groups[self.position(group)?])
+    }
+
+    pub(super) fn position(&self, group: GroupId) -> Option<usize> {
+        match self.groups.get(group.0 as usize) {
+            Some(found) if DatabaseId::of(found.group).is_default() => Some(group.0 as usize),
+            _ => self.groups.binary_search_by_key(&group, |found| found.group).ok(),
+        }
+    }
+
+    /// The meta group and the partitions of the default database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn default_groups(&self) -> &[GroupDescriptor] {
+        &self.groups[..self.groups.len() - self.database_groups().len()]
+    }
+
+    /// The groups of all other databases.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn database_groups(&self) -> &[GroupDescriptor] {
+        self.groups.get(self.partition_count as usize + 1..).unwrap_or_default()
+    }
+
+    /// The map of one database, with local group ids.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_database(&self, database: DatabaseId, partition_count: u32) -> Self {
+        let local =
+            |group| Some(GroupDescriptor { group: GroupId::local(group), ..self.group(group)?.clone() });
+        Self {
+            epoch: self.epoch,
+            partition_count,
+            groups: database.groups(partition_count).filter_map(local).collect(),
+        }
     }
 
     /// Who replicates `partition`.
@@ -166,7 +200,7 @@ impl PartitionMap {
         self.group(GroupId(partition.0.checked_add(1)?))
     }
 
-    /// The partitions' groups, in order.
+    /// All groups but the meta group, in order.
     pub fn partitions(&self) -> impl Iterator<Item = &GroupDescriptor> {
         self.groups.iter().filter(|group| group.group != GroupId::META)
     }

@@ -152,7 +152,7 @@ impl MetaState {
         names
     }
 
-    fn mint_replica(&mut self) -> ReplicaId {
+    pub(super) fn mint_replica(&mut self) -> ReplicaId {
         let minted = ReplicaId(self.next_replica);
         self.next_replica += 1;
         minted

@@ -5,7 +5,7 @@
 //! all can. Where another node was let in before it is applied it changes nothing: that is what the released program makes of
 //! an entry that it cannot read, so that old and new members still agree.
 
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, Register,
-    RegisterChange, Registers, TimeAnchor, TimeAnchors, codec, tie_breaker::Kind,
+    RegisterChange, Registers, TimeAnchor, TimeAnchors, codec,
+    database::{ControlState, Directory, DirectoryChange},
+    tie_breaker::Kind,
 };
 use crate::raft::PeerId;
 
@@ -27,6 +29,8 @@ const STATE_VERSION_WITH_REGISTERS: u8 = 6;
 const STATE_VERSION_WITH_ABSENT: u8 = 7;
 /// Behind it stand the time anchors and a state of another version. Written only where there are any.
 const STATE_VERSION_WITH_ANCHORS: u8 = 8;
+/// Behind it stand the directory and a state of another version. Written once a database was created.
+const STATE_VERSION_WITH_DIRECTORY: u8 = 9;
 const COMMAND_VERSION: u8 = 2;
 
 /// The state of the meta group.
@@ -34,10 +38,10 @@ const COMMAND_VERSION: u8 = 2;
 pub struct MetaGroup {
     state: MetaState,
     level: FeatureLevel,
-    numbers: u64,
-    registers: Registers,
+    /// That of the default database.
+    control: ControlState,
     absent: BTreeSet<PeerId>,
-    anchors: TimeAnchors,
+    directory: Option<Arc<Directory>>,
 }
 
 /// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
@@ -86,6 +90,9 @@ pub enum LevelCommand {
     },
     /// Records the wall-clock time of a timestamp.
     Anchor(TimeAnchor),
+    /// Changes the list of databases.
+    #[doc(hidden)]
+    Directory(DirectoryChange),
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -118,20 +125,32 @@ impl MetaGroup {
     /// The state of a cluster at a level.
     #[must_use]
     pub const fn new(state: MetaState, level: FeatureLevel) -> Self {
-        Self {
-            state,
-            level,
-            numbers: 0,
-            registers: Registers::EMPTY,
-            absent: BTreeSet::new(),
-            anchors: TimeAnchors::EMPTY,
-        }
+        Self { state, level, control: ControlState::EMPTY, absent: BTreeSet::new(), directory: None }
     }
 
     /// The same with numbers reserved up to there, and these registers.
     #[must_use]
     pub fn with(self, numbers: u64, registers: Registers) -> Self {
-        Self { numbers, registers, ..self }
+        Self { control: ControlState { reserved: numbers, registers, ..self.control }, ..self }
+    }
+
+    /// The same with the directory of its map.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_directory(self, directory: Arc<Directory>) -> Self {
+        Self { directory: (directory.version() > 0).then_some(directory), ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn directory(&self) -> Arc<Directory> {
+        self.directory.clone().unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn control(&self) -> &ControlState {
+        &self.control
     }
 
     /// The same with these members absent, as far as the state and the level allow it.
@@ -145,9 +164,11 @@ impl MetaGroup {
     #[doc(hidden)]
     #[must_use]
     pub fn with_anchors(self, anchors: &TimeAnchors) -> Self {
-        let is_kept =
-            |anchor: &TimeAnchor| self.level >= FeatureLevel::CHANGE_ROWS && anchor.timestamp <= self.numbers;
-        Self { anchors: anchors.as_slice().iter().copied().filter(is_kept).collect(), ..self }
+        let is_kept = |anchor: &TimeAnchor| {
+            self.level >= FeatureLevel::CHANGE_ROWS && anchor.timestamp <= self.control.reserved
+        };
+        let anchors = anchors.as_slice().iter().copied().filter(is_kept).collect();
+        Self { control: ControlState { anchors, ..self.control }, ..self }
     }
 
     /// The members that are marked absent.
@@ -159,19 +180,19 @@ impl MetaGroup {
     /// What converts between timestamps and wall-clock time.
     #[must_use]
     pub const fn anchors(&self) -> &TimeAnchors {
-        &self.anchors
+        &self.control.anchors
     }
 
     /// What it keeps for others.
     #[must_use]
     pub const fn registers(&self) -> &Registers {
-        &self.registers
+        &self.control.registers
     }
 
     /// Up to where numbers for transactions are reserved.
     #[must_use]
     pub const fn numbers(&self) -> u64 {
-        self.numbers
+        self.control.reserved
     }
 
     /// Members and places.
@@ -222,17 +243,15 @@ impl MetaGroup {
                 Some(Ok(MetaOutcome::Done))
             }
             LevelCommand::Anchor(_) if self.level < FeatureLevel::CHANGE_ROWS => None,
-            LevelCommand::Anchor(anchor) => {
-                self.anchors.push(anchor);
+            LevelCommand::Directory(_) if self.level < FeatureLevel::COMMIT_IDS => None,
+            LevelCommand::Directory(change) => {
+                let mut directory = self.directory.take().unwrap_or_default();
+                directory.apply(&mut self.state, change);
+                self.directory = (directory.version() > 0).then_some(directory);
                 Some(Ok(MetaOutcome::Done))
             }
-            LevelCommand::Set(change) => {
-                self.registers.apply(change);
-                Some(Ok(MetaOutcome::Done))
-            }
-            LevelCommand::Reserve { up_to } => {
-                self.numbers = self.numbers.max(up_to);
-                Some(Ok(MetaOutcome::Done))
+            command @ (LevelCommand::Anchor(_) | LevelCommand::Set(_) | LevelCommand::Reserve { .. }) => {
+                self.control.apply(command).then_some(Ok(MetaOutcome::Done))
             }
         }
     }
@@ -253,8 +272,10 @@ impl MetaGroup {
             if let Some(peer) = unable.filter(|_| !mutant!(M108)) {
                 return Err(LevelRefusal::Member(peer));
             }
-            if self.level.is_of_release_0_2() && level >= FeatureLevel::COMMIT_IDS {
-                self.registers.set(Register::Settings, Registers::SETTINGS_OF_0_2.to_vec());
+            if let Some(settings) = Registers::implied_settings(self.level)
+                && level >= FeatureLevel::COMMIT_IDS
+            {
+                self.control.registers.set(Register::Settings, settings.to_vec());
             }
             self.level = level;
         }
@@ -268,22 +289,23 @@ impl MetaGroup {
         if self.level == FeatureLevel::FIRST {
             return state;
         }
-        let mut bytes = match self.numbers {
+        let mut bytes = match self.control.reserved {
             numbers if !self.absent.is_empty() => codec::encode(
                 STATE_VERSION_WITH_ABSENT,
-                &(self.level, numbers, &self.registers, &self.absent),
+                &(self.level, numbers, &self.control.registers, &self.absent),
             ),
-            numbers if self.registers.version() > 0 => {
-                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.registers))
+            numbers if self.control.registers.version() > 0 => {
+                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.control.registers))
             }
             0 => codec::encode(STATE_VERSION, &self.level),
             numbers => codec::encode(STATE_VERSION_WITH_NUMBERS, &(self.level, numbers)),
         };
         bytes.extend(state);
-        if self.anchors.is_empty() {
-            return bytes;
-        }
-        [codec::encode(STATE_VERSION_WITH_ANCHORS, &self.anchors), bytes].concat()
+        let anchors = (!self.control.anchors.is_empty())
+            .then(|| codec::encode(STATE_VERSION_WITH_ANCHORS, &self.control.anchors));
+        let directory =
+            self.directory.as_deref().map(|directory| codec::encode(STATE_VERSION_WITH_DIRECTORY, directory));
+        [directory.unwrap_or_default(), anchors.unwrap_or_default(), bytes].concat()
     }
 
     /// The state that `bytes` stand for.
@@ -291,6 +313,18 @@ impl MetaGroup {
     /// # Errors
     /// Where they stand for none.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let body = bytes.strip_prefix(&[STATE_VERSION_WITH_DIRECTORY]);
+        let split = body.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
+        let (directory, rest) = split.unwrap_or((Directory::default(), bytes));
+        let group = Self::decode_without_directory(rest)?;
+        let is_expected = directory.version() > 0 && group.level >= FeatureLevel::COMMIT_IDS;
+        if body.is_some() != is_expected || !directory.matches(&group.state) {
+            return Err(DecodeError::Contradiction("the list of databases is invalid"));
+        }
+        Ok(group.with_directory(directory.into()))
+    }
+
+    fn decode_without_directory(bytes: &[u8]) -> Result<Self, DecodeError> {
         let Some(body) = bytes.strip_prefix(&[STATE_VERSION_WITH_ANCHORS]) else {
             return Self::decode_without_anchors(bytes);
         };
@@ -300,7 +334,7 @@ impl MetaGroup {
         if anchors.is_empty() || !anchors.is_valid() || group.level < FeatureLevel::CHANGE_ROWS {
             return Err(DecodeError::Contradiction("the list of time anchors is empty or invalid"));
         }
-        Ok(Self { anchors, ..group })
+        Ok(Self { control: ControlState { anchors, ..group.control }, ..group })
     }
 
     fn decode_without_anchors(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -342,7 +376,7 @@ impl MetaGroup {
         if level == FeatureLevel::FIRST {
             return Err(DecodeError::Contradiction("a level is told of, and it is the first"));
         }
-        Ok(Self { numbers, ..Self::new(MetaState::decode(state)?, level) })
+        Ok(Self::new(MetaState::decode(state)?, level).with(numbers, Registers::EMPTY))
     }
 }
 
@@ -369,6 +403,7 @@ impl LevelCommand {
             | Self::Set(_)
             | Self::SetAbsent { .. }
             | Self::Anchor(_)
+            | Self::Directory(_)
             | Self::AdmitTieBreaker { .. } => Ok(command),
         }
     }

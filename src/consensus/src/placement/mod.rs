@@ -22,6 +22,8 @@ pub mod balance;
 pub mod capacity;
 mod codec;
 mod command;
+#[doc(hidden)]
+pub mod database;
 mod genesis;
 #[cfg(feature = "node")]
 #[doc(hidden)]

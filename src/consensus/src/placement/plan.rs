@@ -9,6 +9,8 @@
 //!
 //! An absent member keeps a vote only where the others cannot make up the number of copies or their spread over zones.
 
+mod databases;
+
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     string::String,
@@ -37,6 +39,8 @@ pub struct Plan<'a> {
     balanced: Vec<Vec<PeerId>>,
     /// All members report their disks, so one without a report may have no room.
     needs_reports: bool,
+    /// The voters with data of the further databases' groups.
+    databases: BTreeMap<GroupId, Vec<PeerId>>,
 }
 
 /// Where a group's members should be in the end.
@@ -70,7 +74,7 @@ impl<'a> Plan<'a> {
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
-        Self {
+        let plan = Self {
             state,
             ring,
             peers,
@@ -78,7 +82,9 @@ impl<'a> Plan<'a> {
             absent: absent.clone(),
             balanced: Vec::new(),
             needs_reports: false,
-        }
+            databases: BTreeMap::new(),
+        };
+        Self { databases: plan.database_targets(), ..plan }
     }
 
     /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
@@ -129,7 +135,7 @@ impl<'a> Plan<'a> {
                 let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
                 group.living_at(**peer).is_none() && !fits(**peer, arriving)
             };
-            if group.group != GroupId::META
+            if !group.group.is_control()
                 && group.is_settled()
                 && let Some(peer) = next.voters.iter().chain(&next.learners).find(lacks_room)
             {
@@ -188,6 +194,10 @@ impl<'a> Plan<'a> {
                 .collect::<Vec<_>>()
         };
         match PartitionId::of_group(group) {
+            _ if let Some(voters) = self.databases.get(&group) => {
+                let nodes = voters.iter().map(|peer| &self.state.members[peer].node).collect();
+                Target { voters: peers(nodes), learners: self.learners.clone() }
+            }
             Some(partition) => {
                 let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
                 let excluded = self.excluded(group, factor);
@@ -279,6 +289,12 @@ impl Plan<'_> {
         let nearest = self.ring.nodes_for_key(key, self.peers.len()).into_iter();
         left.extend(nearest.filter(|node| !preferred.contains(&self.peers[node])));
         left.retain(|node| !excluded.contains(&self.peers[node]));
+        self.across_zones(left, count)
+    }
+
+    /// The first nodes that spread evenly over the zones.
+    fn across_zones<'n>(&self, mut left: Vec<&'n NodeId>, count: usize) -> Vec<&'n NodeId> {
+        let zones = &self.state.zones;
         let mut taken: BTreeMap<&String, usize> = BTreeMap::new();
         let mut found = Vec::with_capacity(count);
         while found.len() < count && !left.is_empty() {

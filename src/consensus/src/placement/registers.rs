@@ -2,6 +2,7 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
+use kotoba_base::level::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 /// Changes that are remembered, for those whose answer was lost.
@@ -49,9 +50,18 @@ pub struct RegisterChange {
 impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
-    /// The [`Register::Settings`] that keep the defaults of release f32e9b9.
+    /// The [`Register::Settings`] that keep the behaviour of the release with a feature level. New clusters pass through the first.
     #[doc(hidden)]
-    pub const SETTINGS_OF_0_2: &[u8] = b"bolt_defer_uniqueness=true\nrebuild_after=off\n";
+    #[must_use]
+    pub fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {
+        match level {
+            _ if level == FeatureLevel::FIRST || level >= FeatureLevel::COMMIT_IDS => None,
+            _ if level.is_of_release_0_2() => {
+                Some(b"allow_create_database=false\nbolt_defer_uniqueness=true\nrebuild_after=off\n")
+            }
+            _ => Some(b"allow_create_database=false\n"),
+        }
+    }
 
     /// How many changes there were.
     #[must_use]

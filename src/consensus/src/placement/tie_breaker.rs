@@ -43,7 +43,7 @@ impl PeerId {
     /// Whether its replica of a group has no state.
     #[doc(hidden)]
     pub fn is_witness_of(self, group: GroupId) -> bool {
-        self.is_tie_breaker() && group != GroupId::META
+        self.is_tie_breaker() && !group.is_control()
     }
 
     pub(super) const fn serial(self) -> u64 {

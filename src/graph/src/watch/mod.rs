@@ -14,16 +14,16 @@ mod row_cache;
 mod search;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{
-        Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard},
 };
 
 use bytes::Bytes;
-use kotoba_consensus::raft::{GroupId, GroupMap, Index};
+use kotoba_consensus::{
+    placement::database::DatabaseId,
+    raft::{GroupId, GroupMap, Index},
+};
 use kotoba_storage::graph_store::{
     Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
 };
@@ -54,7 +54,7 @@ const LOCKED_MAX: usize = 256;
 pub struct CachingStore<S> {
     store: S,
     posts: Arc<RwLock<Posts>>,
-    versions: Arc<AtomicU64>,
+    versions: Arc<Mutex<BTreeMap<DatabaseId, u64>>>,
 }
 
 type Posts = GroupMap<Arc<Mutex<Post>>>;
@@ -107,7 +107,13 @@ impl<S: GraphStore> CachingStore<S> {
 
     /// How many versions with change rows were written through this store.
     pub fn versions_written(&self) -> u64 {
-        self.versions.load(Relaxed)
+        lock(&self.versions).values().sum()
+    }
+
+    /// The same for one database.
+    #[doc(hidden)]
+    pub fn versions_written_in(&self, database: DatabaseId) -> u64 {
+        lock(&self.versions).get(&database).copied().unwrap_or(0)
     }
 
     /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
@@ -504,8 +510,12 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         let is_version =
             |change: &Change<'_>| change.value.is_some() && rows::table_of(change.key) == Some(CHANGE);
         let versions = batch.changes().filter(is_version).count();
+        // The versions of a batch are of one partition.
+        let prefix = batch.changes().find(is_version).and_then(|change| change.key.first_chunk().copied());
         let committed = self.store.commit(batch);
-        self.versions.fetch_add(versions as u64, Relaxed);
+        if let Some(group) = prefix.map(u32::from_be_bytes).map(GroupId) {
+            *lock(&self.versions).entry(DatabaseId::of(group)).or_default() += versions as u64;
+        }
         for (post, unlocked) in earlier.into_iter().chain(last) {
             let mut post = lock(&post);
             post.under_way -= 1;

@@ -15,16 +15,21 @@ use std::{
     fs,
     ops::RangeInclusive,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use kotoba_base::InsertAll as _;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
-    placement::{MetaGroup, MetaState, PartitionId, Registers},
+    placement::{
+        LevelCommand, MetaGroup, MetaState, PartitionId, Register, Registers,
+        database::{DEFAULT_NAME, Database, DatabaseId, Directory},
+    },
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
 };
 use kotoba_graph::{self as graph, GraphMachine, snapshot, watch::CachingStore};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
+    net::database::{DatabaseRef, qualified_id, split_id},
     types::config::StoreTuning,
 };
 use kotoba_storage::{
@@ -45,12 +50,16 @@ use crate::{
         first_state::GENESIS,
         graph_dir,
         machine::{self, Machine},
-        snapshots::write_snapshot,
+        snapshots::{write_frames, write_snapshot},
     },
+    users::Accounts,
 };
 
 /// As a node has it: for another type of store the whole graph would be compiled again.
 type Store = CachingStore<TablesStore>;
+
+/// The names of the databases that need plans of their own.
+pub type OtherDatabases = Vec<String>;
 
 const FORMAT: u32 = 1;
 /// Payload bytes of the log that are read at a time.
@@ -115,6 +124,8 @@ struct Survivor {
     _lock: DataDirLock,
     peer: PeerId,
     meta: MetaState,
+    directory: Arc<Directory>,
+    /// Those of the meta group.
     registers: Registers,
     store: Store,
     recovery: Recovery,
@@ -141,6 +152,7 @@ impl Survivor {
             _lock: lock,
             peer: membership.peer,
             meta: meta.state().clone(),
+            directory: meta.directory(),
             registers: meta.registers().clone(),
             store,
             recovery,
@@ -162,6 +174,24 @@ impl Survivor {
         })?;
         self.registers = meta.registers().clone();
         Ok(())
+    }
+
+    /// The committed registers of a further database, if this directory has them.
+    fn registers_of(&self, database: DatabaseId) -> Result<Option<Registers>, ClusterError> {
+        let group = database.control();
+        let Some(mut state) = machine::stored_control(&self.store, group)? else { return Ok(None) };
+        self.read(
+            group,
+            self.applied(group)?.next()..=self.committed(group)?.unwrap_or_default(),
+            |entries| {
+                let commands = entries.iter().filter(|entry| entry.kind == EntryKind::Normal);
+                commands
+                    .flat_map(|entry| LevelCommand::decode(&entry.payload))
+                    .for_each(|command| _ = state.apply(command));
+                Ok(())
+            },
+        )?;
+        Ok(Some(state.registers))
     }
 
     fn applied(&self, group: GroupId) -> Result<Index, ClusterError> {
@@ -230,7 +260,8 @@ fn is_majority(configuration: &Configuration, left: &[ReplicaId]) -> bool {
     })
 }
 
-struct Survivors(Vec<Survivor>);
+/// The directories, and the database that is recovered from them.
+struct Survivors(Vec<Survivor>, DatabaseId);
 
 impl Survivors {
     fn open(directories: &[PathBuf]) -> Result<Self, ClusterError> {
@@ -242,7 +273,7 @@ impl Survivors {
             let what = format!("{} and {} are of different clusters", one.display(), other.display());
             return Err(ClusterError::new(ErrorCode::DataDirOfOtherCluster, what));
         }
-        Ok(Self(survivors))
+        Ok(Self(survivors, DatabaseId::DEFAULT))
     }
 
     /// What the cluster decided last, as far as it is known here.
@@ -254,18 +285,41 @@ impl Survivors {
     }
 
     /// The latest constraints and users.
-    fn registers(&self) -> Registers {
-        self.0
+    fn registers(&self) -> Result<Registers, ClusterError> {
+        let cluster = self
+            .0
             .iter()
             .map(|survivor| survivor.registers.clone())
             .max_by_key(Registers::version)
+            .unwrap_or_default();
+        let mut own = cluster.clone();
+        if !self.1.is_default() {
+            let all =
+                self.0.iter().map(|survivor| survivor.registers_of(self.1)).collect::<Result<Vec<_>, _>>()?;
+            own = all.into_iter().flatten().max_by_key(Registers::version).unwrap_or_default();
+            own.set(Register::Settings, cluster.get(Register::Settings).to_vec());
+        }
+        Accounts::decode(cluster.get(Register::Users))?.save_for(self.1, &mut own);
+        Ok(own)
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.0
+            .iter()
+            .map(|survivor| &survivor.directory)
+            .max_by_key(|directory| directory.version())
+            .cloned()
             .unwrap_or_default()
+    }
+
+    fn group(&self, partition: PartitionId) -> GroupId {
+        self.1.group(partition.group())
     }
 
     fn plan_for(&self, partition: PartitionId) -> Result<PlannedPartition, ClusterError> {
         let mut sound = Vec::new();
         for survivor in &self.0 {
-            if let Some((replica, recovered)) = survivor.sound(partition.group())? {
+            if let Some((replica, recovered)) = survivor.sound(self.group(partition))? {
                 sound.push((recovered.last(), replica, survivor, recovered));
             }
         }
@@ -273,7 +327,8 @@ impl Survivors {
         let key = |last: &Position| (last.term, last.index);
         let furthest = sound.into_iter().max_by_key(|(last, ..)| key(last));
         let Some((last, _, survivor, recovered)) = furthest else {
-            let voters = self.meta()?.map.group(partition.group()).map_or(0, |group| group.replicas.len());
+            let voters =
+                self.meta()?.map.group(self.group(partition)).map_or(0, |group| group.replicas.len());
             let nothing = PlannedPartition {
                 partition: partition.0,
                 from: None,
@@ -299,14 +354,18 @@ impl Survivors {
 
     fn plan(&self) -> Result<Plan, ClusterError> {
         let meta = self.meta()?;
-        let partitions = (0..meta.map.partition_count).map(|number| self.plan_for(PartitionId(number)));
+        let count = self.directory().get(self.1).map_or(meta.map.partition_count, Database::partitions);
+        let partitions = (0..count).map(|number| self.plan_for(PartitionId(number)));
         let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+        let has_schema = self.1.is_default()
+            || self.0.iter().any(|survivor| matches!(survivor.registers_of(self.1), Ok(Some(_))));
+        let schema_loss = if has_schema { "" } else { ", but indexes, constraints and retention are lost" };
         Ok(Plan {
             format: FORMAT,
-            cluster_id: meta.cluster_id.to_string(),
+            cluster_id: qualified_id(meta.cluster_id, self.1),
             replication_factor: meta.replication_factor,
             directories: self.0.iter().map(|survivor| survivor.dir.clone()).collect(),
-            confirm: confirmation(&partitions),
+            confirm: confirmation(&partitions) + schema_loss,
             partitions,
         })
     }
@@ -329,7 +388,7 @@ fn confirmation(partitions: &[PlannedPartition]) -> String {
 ///
 /// # Errors
 /// Where one cannot be used, or they are of different clusters.
-pub fn plan(directories: &[PathBuf]) -> Result<Plan, ClusterError> {
+pub fn plan(directories: &[PathBuf], database: &str) -> Result<(Plan, OtherDatabases), ClusterError> {
     let absolute = |dir: &PathBuf| {
         let failed = |problem: String| {
             ClusterError::new(ErrorCode::File, format!("cannot read {}: {problem}", dir.display()))
@@ -341,7 +400,14 @@ pub fn plan(directories: &[PathBuf]) -> Result<Plan, ClusterError> {
         }
     };
     let directories = directories.iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
-    Survivors::open(&directories)?.plan()
+    let mut survivors = Survivors::open(&directories)?;
+    let (directory, name) = (survivors.directory(), database.to_ascii_lowercase());
+    survivors.1 = directory.named(&name).ok_or_else(|| DatabaseRef::name(database).not_found())?;
+    let open = directory.iter().filter(|(id, _)| directory.is_open(*id)).map(|(_, database)| &*database.name);
+    Ok((
+        survivors.plan()?,
+        open.chain([DEFAULT_NAME]).filter(|other| *other != name).map(str::to_owned).collect(),
+    ))
 }
 
 impl Plan {
@@ -358,7 +424,7 @@ impl Plan {
     }
 
     fn survivors(&self) -> Result<Survivors, ClusterError> {
-        let survivors = Survivors::open(&self.directories)?;
+        let survivors = Survivors(Survivors::open(&self.directories)?.0, split_id(&self.cluster_id).1);
         if survivors.plan()? != *self {
             let what = "the data directories are not as they were when the plan was made";
             return Err(ClusterError::new(ErrorCode::Configuration, what));
@@ -379,12 +445,12 @@ impl Plan {
             let partition = PartitionId(planned.partition);
             let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
             let source = survivor.map(|survivor| (survivor, Index(planned.index)));
-            saved.push(save(partition, source, &workbench.store, unfinished.path())?.0);
+            saved.push(save(survivors.1, partition, source, &workbench.store, unfinished.path())?.0);
             progress();
         }
         workbench.remove()?;
         Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
-            .with(None, &survivors.registers())
+            .with(None, &survivors.registers()?)
             .write(unfinished.path())?;
         unfinished.finish(None, MANIFEST)
     }
@@ -413,12 +479,13 @@ impl Workbench {
 /// Saves a partition's state with a survivor's log applied up to an index, or an empty one where nothing is left of it. Also
 /// returns the store that holds this state.
 fn save<'a>(
+    database: DatabaseId,
     partition: PartitionId,
     source: Option<(&'a Survivor, Index)>,
     workbench: &'a Store,
     dir: &Path,
 ) -> Result<(SavedPartition, &'a Store), ClusterError> {
-    let (group, path) = (partition.group(), dir.join(file_name(partition)));
+    let (group, path) = (database.group(partition.group()), dir.join(file_name(partition)));
     let failed =
         |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
     let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
@@ -443,11 +510,24 @@ fn save<'a>(
             }
         }
         None => {
-            GraphMachine::create(workbench, group, GENESIS)?;
+            GraphMachine::create_at_level(
+                workbench,
+                group,
+                GENESIS,
+                if database.is_default() { FeatureLevel::FIRST } else { machine::FOUNDING_LEVEL },
+            )?;
             write(workbench)?;
             workbench
         }
     };
+    if !database.is_default() {
+        // A backup has local group ids.
+        write_frames(
+            snapshot::export_compatible(store.group_view(group), group, FeatureLevel::CURRENT)?,
+            &path,
+        )
+        .map_err(failed)?;
+    }
     let synced = fs::File::open(&path).and_then(|file| file.sync_all());
     synced.map_err(|error| failed(error.to_string()))?;
     Ok((inspect(dir, partition)?, store))

@@ -17,6 +17,7 @@ use kotoba_graph::{
 use kotoba_isolation::constraints::catalogue::Catalogue;
 use kotoba_rpc::{
     error::ClusterError,
+    net::database::split_id,
     types::{config::Tuning, settings::ClusterSettings},
 };
 use kotoba_runtime::fs::File;
@@ -225,8 +226,12 @@ impl<'a> Backup<'a> {
         let FirstNode { id, address, data_dir, replication_factor, tuning, .. } = node;
         let (level, mut registers) = (self.level.max(inheritance.level), self.registers.clone());
         if level >= FeatureLevel::COMMIT_IDS {
-            let mut settings = ClusterSettings::decode(registers.get(Register::Settings));
-            settings.add_ancestor(&inheritance.ancestor);
+            let is_released = !registers.need_level_10() && inheritance.ancestor != IMPORTED;
+            let mut settings = ClusterSettings::at_level(
+                if is_released { FeatureLevel::CHANGE_ROWS } else { level },
+                &registers,
+            );
+            settings.add_ancestor(split_id(&inheritance.ancestor).0);
             registers.set(Register::Settings, settings.encode());
         }
         let mut identity = Identity::open(data_dir, id)?;

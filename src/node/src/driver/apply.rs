@@ -64,8 +64,8 @@ impl<V: Send + 'static> Driver<V> {
         let gathering = state.committed > state.dispatched;
         state.committed = index;
         let many = index.0 - state.dispatched.0 > GATHERED_MAX;
-        // The meta group's state says where everything is.
-        if group == GroupId::META || many || state.is_awaited() {
+        // The node itself waits for the map and the registers.
+        if group.is_control() || many || state.is_awaited() {
             self.dispatch(group);
         } else if !gathering {
             self.deferred_applies.add(group);
@@ -133,25 +133,24 @@ impl<V: Send + 'static> Driver<V> {
                         state.hint.set_digest_at(marker, digest);
                     }
                 }
-                for &Reached { group, index, digest, clock } in &done.reached {
+                for reached @ &Reached { group, index, digest, clock, .. } in &done.reached {
                     watcher::applied(group, index, digest);
                     if let Some(state) = self.groups.get_mut(&group) {
-                        state.set_applied(index, digest);
-                        state.clock = clock;
+                        state.set_applied(reached);
+                        state.database.learn_timestamp(clock);
                     }
-                    self.shared.learn_timestamp(clock);
                     self.poll_read_tracker(group);
                     let input = self.replicas.applied(group, index);
                     self.step_group(group, input);
                 }
                 done.answer();
             }
-            ApplyEvent::Installed { group, index, digest, clock } => {
+            ApplyEvent::Founded(group, digest) => self.on_founded(group, digest),
+            ApplyEvent::Installed(reached @ Reached { group, index, digest, .. }) => {
                 self.shared.metrics.snapshots.installed.inc();
                 watcher::applied(group, index, digest);
                 if let Some(state) = self.groups.get_mut(&group) {
-                    state.set_applied(index, digest);
-                    state.clock = clock;
+                    state.set_applied(&reached);
                     state.hint.set_digest_at(index, digest);
                     state.abandon_proposals(..=index);
                 }
@@ -171,6 +170,7 @@ impl<V: Send + 'static> Driver<V> {
             }
             // Its log is intact, so a restart may heal it.
             ApplyEvent::Failed { group, code, problem } => {
+                self.abandon_founding(group);
                 self.take_out(group, &GroupFault::new(code, problem));
             }
         }

@@ -65,6 +65,11 @@ impl CommitRecorder {
         self.is_dirty |= self.has_failed;
     }
 
+    /// A replica has ended.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.points.remove(&group);
+    }
+
     /// Stores the latest points and ends the thread.
     pub(super) async fn close(self) {
         if self.is_dirty {
@@ -91,14 +96,15 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    /// Stores the commit points if one has advanced.
-    pub(super) fn record_commits(&mut self) {
+    /// Stores the commit points if that of one of these groups has advanced.
+    pub(super) fn record_commits(&mut self, groups: &[GroupId]) {
         let recorder = &mut self.commits;
-        recorder
-            .points
-            .retain(|group, point| self.groups.get(group).is_some_and(|state| state.id == point.replica));
         // The log of a failed replica may hold other entries than those it applied.
-        for (&group, state) in self.groups.iter().filter(|(_, state)| state.fault().is_none()) {
+        for (&group, state) in groups
+            .iter()
+            .filter_map(|group| Some((group, self.groups.get(group)?)))
+            .filter(|(_, state)| state.fault().is_none())
+        {
             let recorded = recorder.points.get(&group).map_or(Position::ZERO, |point| point.position);
             let committed = if mutant!(M304) { state.committed.next() } else { state.committed };
             if committed > recorded.index

@@ -59,7 +59,8 @@ impl<V: Send + 'static> Driver<V> {
                 Directive::Delete(group) => self.applier.send(Job::Forget { group }),
                 Directive::Failed(group, error) => self.on_replica_failed(group, &error),
                 Directive::Compact(group, _) => _ = self.housekeeping.unreadable.insert(group),
-                Directive::Purged(..) | Directive::Created(_) => {}
+                Directive::Created(group) => self.on_created(group),
+                Directive::Purged(..) => {}
             }
         }
     }
@@ -69,6 +70,9 @@ impl<V: Send + 'static> Driver<V> {
         if let ReplicaError::EntriesUnreadable(first) = error {
             let problem = format!("committed entries from {first} on cannot be read from the log");
             self.take_out(group, &GroupFault::new(ErrorCode::DiskFailed, problem));
+        } else if self.founding.contains(group) {
+            self.abandon_founding(group);
+            self.take_out(group, &GroupFault::new(ErrorCode::DiskFailed, error.to_string()));
         }
     }
 

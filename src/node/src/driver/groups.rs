@@ -11,7 +11,12 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{HeldGroup, read_admission::Led};
-use crate::handle::{GroupHint, ProposalResult, RequestError, Responder, status::GroupFault};
+use crate::{
+    handle::{
+        GroupHint, ProposalResult, RequestError, Responder, database::DatabaseState, status::GroupFault,
+    },
+    state::applier::Reached,
+};
 
 /// What the driver keeps of one group.
 #[derive(Debug)]
@@ -19,10 +24,13 @@ pub(super) struct GroupState {
     /// This node's replica.
     pub(super) id: ReplicaId,
     pub(super) hint: Arc<GroupHint>,
+    pub(super) database: Arc<DatabaseState>,
     /// Proposals that were appended here and when, until the applier gets their entries.
     waiting: ProposalQueue<(Instant, Responder)>,
     /// Requests that wait for the state machine.
     applied_waiters: AppliedWaiters<oneshot::Sender<Result<Index, RequestError>>>,
+    /// The core's count, as far as it was logged.
+    pub(super) acknowledged_lost: u64,
     /// Entries up to here are committed.
     pub(super) committed: Index,
     /// Entries up to here are no longer deferred.
@@ -42,25 +50,11 @@ pub(super) struct GroupState {
 }
 
 impl GroupState {
-    /// A new replica, which knows nothing.
-    pub(super) fn new(id: ReplicaId) -> Self {
-        Self::at(id, Index::ZERO, 0, FeatureLevel::FIRST, None)
-    }
-
-    /// A replica as its disk left it.
-    pub(super) fn held(held: HeldGroup) -> Self {
-        let HeldGroup { group: _, id, applied, digest, level, clock, fault } = held;
-        Self { clock, ..Self::at(id, applied, digest, level, fault) }
-    }
-
-    fn at(
-        id: ReplicaId,
-        applied: Index,
-        digest: u128,
-        level: FeatureLevel,
-        fault: Option<GroupFault>,
-    ) -> Self {
+    pub(super) fn new(held: HeldGroup, database: Arc<DatabaseState>) -> Self {
+        let HeldGroup { group: _, id, applied, digest, level, clock, is_sealed, control, fault } = held;
+        control.inspect(|control| database.learn_control(control));
         let hint = Arc::new(GroupHint::default());
+        hint.set_sealed(is_sealed);
         hint.set_applied(applied);
         // A partition that hibernates has nothing behind its last marker.
         hint.set_digest_at(applied, digest);
@@ -77,8 +71,10 @@ impl GroupState {
             applied,
             digest,
             level,
-            clock: Timestamp::ZERO,
+            clock,
+            database,
             led: None,
+            acknowledged_lost: 0,
             raising: None,
         }
     }
@@ -160,8 +156,13 @@ impl GroupState {
         }
     }
 
-    /// The state includes entries up to `index`.
-    pub(super) fn set_applied(&mut self, index: Index, digest: u128) {
+    /// The state has advanced.
+    pub(super) fn set_applied(&mut self, &Reached { group, index, digest, clock, is_sealed }: &Reached) {
+        if digest != self.digest && !group.is_control() {
+            self.database.touch();
+        }
+        self.clock = clock;
+        self.hint.set_sealed(is_sealed);
         self.applied = self.applied.max(index);
         self.dispatched = self.dispatched.max(index);
         self.committed = self.committed.max(index);
@@ -177,6 +178,7 @@ impl GroupState {
 
     /// The group stopped: nobody who waits will get what they wait for.
     pub(super) fn fail(&mut self, fault: &GroupFault) {
+        self.database.advance_append_epoch();
         self.hint.set_fault(fault.clone());
         self.abandon_after(Index::ZERO);
         for reply in self.applied_waiters.take_if(|_| true) {

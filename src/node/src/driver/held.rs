@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
-    placement::{MemberStatus, MetaState},
-    raft::{GroupId, Index, Now, PeerId, ReplicaId, Restored},
+    placement::{MemberStatus, MetaGroup},
+    raft::{GroupId, Now, PeerId, ReplicaId, Restored},
 };
 use kotoba_graph as graph;
 use kotoba_host::{
@@ -25,7 +25,6 @@ use kotoba_storage::{
         commits::{CommitFiles, CommitPoint, CommitPoints},
     },
 };
-use kotoba_txn::Timestamp;
 
 use super::{HeldGroup, ReplicaSettings, routes_of};
 use crate::{
@@ -41,13 +40,7 @@ pub(crate) struct Held {
     /// Those it began with: their logs were durable before it took part in anything.
     pub(crate) begun: BTreeMap<GroupId, ReplicaId>,
     /// The meta group's state as this node knew it last.
-    pub(crate) meta: MetaState,
-    /// The cluster's feature level there.
-    pub(crate) level: FeatureLevel,
-    /// Up to where numbers for transactions are reserved there.
-    pub(crate) numbers: u64,
-    /// Its registers there.
-    pub(crate) registers: kotoba_consensus::placement::Registers,
+    pub(crate) meta: MetaGroup,
 }
 
 impl Held {
@@ -58,12 +51,12 @@ impl Held {
         writer: &mut WalWriter<OsDisk>,
         recovery: &mut Recovery,
     ) -> Result<(), ClusterError> {
-        let member = self.meta.members.get(&self.peer);
+        let member = self.meta.state().members.get(&self.peer);
         if member.is_none_or(|member| member.status != MemberStatus::Active) {
             // The node is about to hear that it does not count; what it holds may be looked at.
             return Ok(());
         }
-        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
+        let living: BTreeMap<_, _> = self.meta.state().map.living_at(self.peer).insert_all();
         let ended: Vec<_> = recovery
             .groups
             .keys()
@@ -77,13 +70,13 @@ impl Held {
             watcher::completed(&[watcher::AT_START], &removed);
             removed?;
         }
-        for group in self.meta.map.groups.iter().map(|group| group.group) {
+        for group in self.meta.state().map.groups.iter().map(|group| group.group) {
             let begins = living.get(&group).is_some_and(|id| self.begins(recovery, group, *id));
             if begins || !living.contains_key(&group) {
                 machine::forget(store, group)?;
             }
         }
-        Ok(())
+        Ok(self.meta.directory().purged_groups().try_for_each(|group| machine::forget(store, group))?)
     }
 
     /// Whether a replica has no log because it never wrote to it.
@@ -94,7 +87,7 @@ impl Held {
     /// Reads the stored commit points, and keeps what they prove of the logs of this node's replicas.
     pub(crate) fn commit_points(&self, disk: &OsDisk, recovery: &Recovery) -> (CommitFiles, CommitPoints) {
         let (files, stored) = CommitFiles::open(disk, recovery.log_id);
-        let checked = self.meta.map.living_at(self.peer).filter_map(|(group, replica)| {
+        let checked = self.meta.state().map.living_at(self.peer).filter_map(|(group, replica)| {
             let position = stored.get(&group)?.within(replica, recovery.groups.get(&group)?)?;
             Some((group, CommitPoint { replica, position }))
         });
@@ -112,27 +105,25 @@ impl Held {
         replicas: &mut ReplicaSet,
     ) -> Result<Vec<HeldGroup>, ClusterError> {
         let mut groups = Vec::new();
-        let living: BTreeMap<_, _> = self.meta.map.living_at(self.peer).insert_all();
+        let living: BTreeMap<_, _> = self.meta.state().map.living_at(self.peer).insert_all();
         if recovery.groups.is_empty() {
             let what = format!("the log is empty, but this node took part in {} groups", living.len());
             return Err(ClusterError::new(ErrorCode::DataDirDamaged, what));
         }
+        let directory = self.meta.directory();
         for (group, id) in living {
-            let mut held = HeldGroup {
-                group,
-                id,
-                applied: Index::ZERO,
-                digest: 0,
-                level: if group == GroupId::META { self.level } else { FeatureLevel::FIRST },
-                clock: Timestamp::ZERO,
-                fault: None,
-            };
+            if self.begins(recovery, group, id) && directory.founders(group, id).is_some() {
+                // The driver founds it.
+                continue;
+            }
+            let level = if group.is_control() { self.meta.level() } else { FeatureLevel::FIRST };
+            let mut held = HeldGroup { level, ..HeldGroup::empty(group, id) };
             let damage = match read_state(store, &mut held) {
                 Ok(()) => None,
                 Err(error @ StoreError::Damaged(_)) => Some(error.to_string()),
                 Err(error) => return Err(error.into()),
             };
-            let (settings, routes) = (settings.settings(group, id), routes_of(&self.meta, group));
+            let (settings, routes) = (settings.settings(group, id), routes_of(self.meta.state(), group));
             let damage = damage.or_else(|| match recovery.groups.get(&group) {
                 Some(log) => {
                     let commit = commits.get(&group).map(|point| point.position.index);
@@ -168,8 +159,11 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     if let Some(applied) = graph::applied(store, group)? {
         (held.applied, held.digest) = (applied.position.index, applied.digest);
     }
-    if group != GroupId::META {
+    if !group.is_control() {
         (held.level, held.clock) = (graph::level_of(store, group)?, graph::clock_of(store, group)?);
+        held.is_sealed = graph::seal::epoch_of(store, group)?.is_sealed();
+    } else if group != GroupId::META {
+        held.control = machine::stored_control(store, group)?;
     }
     if graph::is_of_old_release(store, group)? {
         // Nothing can be read from it, and it would look empty.

@@ -2,13 +2,17 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
-use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
+use kotoba_consensus::{
+    placement::database::DatabaseId,
+    raft::{GroupId, Index, ReplicaId},
+};
 use kotoba_host::replicas::Retention;
 use kotoba_rpc::error::ErrorCode;
 use tokio::time::Instant;
 
 use super::{
     Driver,
+    groups::GroupState,
     lag::{LagTracker, Progress},
 };
 use crate::{
@@ -24,6 +28,9 @@ const BUDGETS_MAX: u64 = 4;
 /// ones would have to be filled with zeros.
 const ASKED_EVERY_BYTES: u64 = 4 << 20;
 
+/// An idle database is looked after in one of so many rounds.
+const IDLE_ROUNDS: u32 = 64;
+
 /// When what was last done.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
@@ -36,7 +43,8 @@ pub(super) struct Schedule {
     persisted_all: u64,
     /// The log's newest segment when its length was last looked at.
     segment: u64,
-    /// As counted when it was last told.
+    round: u32,
+    /// Since this node started.
     promises_broken: u64,
     lags: LagTracker,
     /// Until then the logs keep nothing for followers, because they hold erased data.
@@ -47,23 +55,40 @@ pub(super) struct Schedule {
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn keep_house(&mut self) {
+        let groups = self.tended_groups();
         self.look_at_disk();
-        self.inspect_replicas();
-        self.change_members();
+        self.inspect_replicas(&groups);
+        self.change_members_of(&groups);
         self.evacuate_if_unfit();
-        self.spread_leaderships();
-        self.raise_partitions();
-        self.retry_read_trackers();
+        self.spread_leaderships(&groups);
+        self.raise_partitions(&groups);
+        self.retry_read_trackers(&groups);
         self.persist_when_due();
-        self.record_commits();
+        self.record_commits(&groups);
+    }
+
+    /// The groups of this round, in order: those of active databases, those that another node should lead, and a few of the others.
+    fn tended_groups(&mut self) -> Vec<GroupId> {
+        self.housekeeping.round = (self.housekeeping.round + 1) % IDLE_ROUNDS;
+        let is_due = |(group, state): &(&GroupId, &GroupState)| {
+            state.database.is_active()
+                || self.leaderships.watches(**group)
+                || DatabaseId::of(**group).0 % IDLE_ROUNDS == self.housekeeping.round
+        };
+        self.groups.iter().filter(is_due).map(|(group, _)| *group).collect()
     }
 
     /// One pass over the replicas, for their lag and their counters.
-    fn inspect_replicas(&mut self) {
+    fn inspect_replicas(&mut self, groups: &[GroupId]) {
         let (mut previous, mut lost) = (std::mem::take(&mut self.housekeeping.lags), 0);
-        for (group, replica) in self.replicas.node().groups() {
+        for &group in groups {
+            let Some((replica, state)) = self.replicas.node().replica(group).zip(self.groups.get_mut(&group))
+            else {
+                continue;
+            };
             let status = replica.status();
-            lost += status.counters.acknowledged_lost;
+            let total = status.counters.acknowledged_lost;
+            lost += total.saturating_sub(std::mem::replace(&mut state.acknowledged_lost, total));
             self.housekeeping.lags.sample(
                 &mut previous,
                 self.now.monotonic,
@@ -77,14 +102,14 @@ impl<V: Send + 'static> Driver<V> {
     /// A follower that lost entries it had acknowledged is sent them again; whoever keeps its disk should
     /// hear of it.
     fn tell_of_broken_promises(&mut self, lost: u64) {
-        if lost > self.housekeeping.promises_broken {
+        self.housekeeping.promises_broken += lost;
+        if lost > 0 {
             kotoba_runtime::warn!(
                 "a follower's disk lost entries of the log that it had acknowledged, {} times since this node \
                  started; they were sent again",
-                lost
+                self.housekeeping.promises_broken
             );
         }
-        self.housekeeping.promises_broken = lost;
     }
 
     /// A fast disk takes many segments between two rounds of housekeeping: the log's length is looked at with each new one.
@@ -161,16 +186,18 @@ impl<V: Send + 'static> Driver<V> {
         }
     }
 
-    pub(super) fn status(&self) -> Vec<GroupStatus> {
+    /// The groups of a database, by their local ids.
+    pub(super) fn status(&self, database: DatabaseId) -> Vec<GroupStatus> {
         self.groups
             .iter()
+            .filter(|(group, _)| DatabaseId::of(**group) == database)
             .map(|(&group, state)| {
                 let fault = state.fault().cloned();
                 let digest = format!("{:032x}", state.digest);
                 let Some(replica) = self.replicas.node().replica(group) else {
                     let unknown = || GroupFault::new(ErrorCode::Internal, "the replica does not run");
                     let fault = fault.unwrap_or_else(unknown);
-                    return GroupStatus::stopped(group, state.applied, digest, state.level, fault);
+                    return GroupStatus::stopped(group.local(), state.applied, digest, state.level, fault);
                 };
                 let fault = fault.or_else(|| GroupFault::of_lacking(replica));
                 let status = replica.status();
@@ -182,7 +209,7 @@ impl<V: Send + 'static> Driver<V> {
                 };
                 let progress = Progress::of(&self.meta, group, replica, &status);
                 GroupStatus {
-                    group,
+                    group: group.local(),
                     role: status.role.role,
                     learner: !status.configuration.is_voter(status.id),
                     term: status.role.term,

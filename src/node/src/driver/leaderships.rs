@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{ReplicaPlace, balance::preferred_leaders},
+    placement::{ReplicaPlace, balance::preferred_leaders, database::DatabaseId},
     raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome},
 };
 use tokio::time::Instant;
@@ -15,6 +15,9 @@ use super::Driver;
 
 /// How long all must have been quiet, in election time-outs: half a minute with the default settings.
 const QUIET_ELECTIONS: u32 = 50;
+
+/// Groups of further databases that are handed over in one round. There may be thousands.
+const DATABASE_TRANSFERS: usize = 16;
 
 /// What this node knows of the quiet.
 #[derive(Debug, Default)]
@@ -31,6 +34,11 @@ pub(super) struct Leaderships {
 }
 
 impl Leaderships {
+    /// Whether a group may have to be handed over.
+    pub(super) fn watches(&self, group: GroupId) -> bool {
+        self.led.contains_key(&group)
+    }
+
     /// Notes who is connected and what is led now.
     fn look(&mut self, now: Instant, connected: &[PeerId], led: &[GroupId]) {
         keep(&mut self.connected, now, connected);
@@ -53,9 +61,10 @@ fn keep<K: Copy + Ord>(since: &mut BTreeMap<K, Instant>, now: Instant, there: &[
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Hands over one group that another node should lead, where there is one.
-    pub(super) fn spread_leaderships(&mut self) {
+    /// Hands over a few of the groups that another node should lead.
+    pub(super) fn spread_leaderships(&mut self, groups: &[GroupId]) {
         let now = Instant::now();
+        self.update_preferred_leaders();
         let peers = self.meta.active().map(|(peer, _)| peer);
         let is_fit =
             |peer: &PeerId| self.peers.is_connected(*peer) && self.shared.health.borrow().is_fit(*peer);
@@ -66,15 +75,21 @@ impl<V: Send + 'static> Driver<V> {
                 .replica(*group)
                 .is_some_and(|replica| replica.role().role == RoleKind::Leader)
         };
-        let led: Vec<GroupId> = self.groups.keys().copied().filter(leads).collect();
+        let may_move = |group: &GroupId| {
+            DatabaseId::of(*group).is_default()
+                || self.leaderships.preferred.get(group) != Some(&self.shared.peer)
+        };
+        let led: Vec<GroupId> = groups.iter().copied().filter(leads).filter(may_move).collect();
         self.leaderships.look(now, &connected, &led);
         if self.leaderships.pause.is_some_and(|until| now < until) {
             return;
         }
-        self.update_preferred_leaders();
         let quiet = self.quiet_time();
-        let found = led.iter().find_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)));
-        if let Some((group, to)) = found {
+        let of = |is_default| {
+            let groups = led.iter().filter(move |group| DatabaseId::of(**group).is_default() == is_default);
+            groups.filter_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)))
+        };
+        for (group, to) in Vec::from_iter(of(true).take(1).chain(of(false).take(DATABASE_TRANSFERS))) {
             kotoba_runtime::info!(%group, %to, "handing leadership over to the one who should have it");
             self.step_group(group, Input::TransferLeadership(Some(to)));
             let begins = self

@@ -11,13 +11,14 @@ use crate::handle::Responder;
 impl<V: Send + 'static> Driver<V> {
     /// Enters the cluster's level into the log of each partition that is led here and has a lower one. What was lost on
     /// the way is entered again: the state still asks for it.
-    pub(super) fn raise_partitions(&mut self) {
+    pub(super) fn raise_partitions(&mut self, groups: &[GroupId]) {
         let level = self.shared.level();
         let mut below = Vec::new();
-        for (&group, state) in self.groups.iter_mut() {
+        for &group in groups {
+            let Some(state) = self.groups.get_mut(&group) else { continue };
             let leads =
                 self.replicas.node().replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
-            if group == GroupId::META || !leads || state.level >= level {
+            if group.is_control() || !leads || state.level >= level {
                 continue;
             }
             let is_under_way =

@@ -133,13 +133,8 @@ impl<V: Send + 'static> Driver<V> {
         self.plan_moves();
     }
 
-    /// Takes the next step in every group led here, whether or not the map thinks that there is one.
-    pub(super) fn change_members(&mut self) {
-        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
-        self.change_members_of(&groups);
-    }
-
-    fn change_members_of(&mut self, groups: &[GroupId]) {
+    /// Takes the next step in those that are led here, whether or not the map thinks that there is one.
+    pub(super) fn change_members_of(&mut self, groups: &[GroupId]) {
         for &group in groups {
             let Some(change) = self.next_change(group) else { continue };
             kotoba_runtime::debug!(%group, ?change, "changing members");

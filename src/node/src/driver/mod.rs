@@ -13,6 +13,7 @@ mod directives;
 mod disk;
 mod evacuation;
 mod fences;
+mod founding;
 mod groups;
 pub(crate) mod held;
 mod housekeeping;
@@ -39,8 +40,6 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::mpsc;
-
 pub(crate) use clock::Clock;
 pub(crate) use commits::CommitRecorder;
 use groups::GroupState;
@@ -48,7 +47,11 @@ use intake::{Intake, Turn};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     multiraft::NodeInput,
-    placement::{MetaState, balance::preferred_leaders},
+    placement::{
+        MetaState,
+        balance::preferred_leaders,
+        database::{ControlState, DatabaseId},
+    },
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId},
 };
 use kotoba_host::replicas::ReplicaSet;
@@ -58,6 +61,7 @@ use kotoba_txn::{Timestamp, WriteScope};
 pub(crate) use replicas::routes_of;
 use requests::Proposals;
 pub(crate) use settings::ReplicaSettings;
+use tokio::sync::mpsc;
 use transfers::Transfers;
 use unary::Unary;
 
@@ -120,8 +124,19 @@ pub(crate) struct HeldGroup {
     pub(crate) level: FeatureLevel,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
+    pub(crate) is_sealed: bool,
+    /// The state of a control group.
+    pub(crate) control: Option<ControlState>,
     /// What is damaged.
     pub(crate) fault: Option<GroupFault>,
+}
+
+impl HeldGroup {
+    /// A replica that knows nothing.
+    fn empty(group: GroupId, id: ReplicaId) -> Self {
+        let (applied, level, clock) = (Index::ZERO, FeatureLevel::FIRST, Timestamp::ZERO);
+        Self { group, id, applied, digest: 0, level, clock, is_sealed: false, control: None, fault: None }
+    }
 }
 
 /// What a driver needs to know of the node's settings.
@@ -169,8 +184,7 @@ pub(crate) struct Driver<V> {
     evacuation: Option<evacuation::Evacuation>,
     reads: BTreeMap<ReadId, requests::PendingRead>,
     next_read: u64,
-    /// A committed entry of the meta group, which the replica here may not know of yet.
-    barrier: Index,
+    founding: founding::Founding,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
     moves: members::Moves,
@@ -179,11 +193,15 @@ pub(crate) struct Driver<V> {
 
 impl<V: Send + 'static> Driver<V> {
     pub(crate) fn new(parts: Parts<V>) -> (Self, mpsc::Receiver<Command>, mpsc::UnboundedReceiver<Event>) {
-        let meta = Arc::clone(&parts.shared.meta.read().expect("no holder of this lock panics"));
+        let meta = parts.shared.meta();
         let mut moves = members::Moves::default();
         moves.follow(&meta);
-        let groups: GroupMap<_> =
-            parts.groups.into_iter().map(|held| (held.group, GroupState::held(held))).collect();
+        let state_of = |held: HeldGroup| {
+            let database =
+                parts.shared.database(DatabaseId::of(held.group)).expect("the directory matches the map");
+            (held.group, GroupState::new(held, database))
+        };
+        let groups: GroupMap<_> = parts.groups.into_iter().map(state_of).collect();
         let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
         groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
@@ -213,7 +231,7 @@ impl<V: Send + 'static> Driver<V> {
             evacuation: None,
             reads: BTreeMap::new(),
             next_read: 0,
-            barrier: Index::ZERO,
+            founding: founding::Founding::default(),
             meta,
             housekeeping: housekeeping::Schedule::default(),
             moves,
@@ -231,6 +249,7 @@ impl<V: Send + 'static> Driver<V> {
         watcher::set(self.replicas.node());
         self.replay_committed();
         self.first_campaigns();
+        self.begin_replicas();
         self.end_turn();
         let mut intake = Intake::new(commands, events, HOUSEKEEPING);
         loop {
@@ -332,7 +351,6 @@ impl<V: Send + 'static> Driver<V> {
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         kotoba_runtime::error!("{}", fault.error(group).report());
-        self.shared.advance_append_epoch();
         if let Some(state) = self.groups.get_mut(&group) {
             state.fail(fault);
         }
@@ -387,7 +405,7 @@ impl<V: Send + 'static> Driver<V> {
                 drop(reply.send(self.admit_all(&groups, timestamp, window)));
             }
             Command::LeaderTimestamp { group, term, timestamp } => self.on_timestamp(group, term, timestamp),
-            Command::Fence(command) => self.on_fence_command(command),
+            Command::Fence(database, command) => self.on_fence_command(database, command),
             Command::Transfer { group, to, reply } => self.begin_transfer(group, to, reply),
             Command::Frame { peer, frame } => self.on_frame(peer, frame),
             Command::Members(reports) => self.on_members(reports),
@@ -403,8 +421,8 @@ impl<V: Send + 'static> Driver<V> {
             }
             Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
             Command::HealthChanged => self.evacuate_if_unfit(),
-            Command::Status(reply) => {
-                let _ = reply.send(self.status());
+            Command::Status(database, reply) => {
+                let _ = reply.send(self.status(database));
             }
             Command::ScrubLog { request, reply } => _ = reply.send(self.scrub_log(request)),
             Command::ScrubSnapshots(reply) => self.scrub_snapshots(reply),
@@ -423,7 +441,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         self.room.give_up();
         self.applier.send(Job::Stop);
-        self.record_commits();
+        self.record_commits(&Vec::from_iter(self.groups.keys().copied()));
         let Self { wal, commits, applier, snapshots, builder, .. } = self;
         builder.join().await;
         snapshots.join().await;

@@ -2,7 +2,7 @@
 
 use kotoba_consensus::{
     multiraft::NodeOutput,
-    placement::PartitionId,
+    placement::{PartitionId, database::DatabaseId},
     raft::{BusyReason, GroupId, Output, Refusal, RoleKind, RoleReport, WriteFault},
 };
 use kotoba_rpc::{error::ErrorCode, types::ClusterEvent};
@@ -18,8 +18,10 @@ use crate::{
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn carry_out(&mut self, output: NodeOutput) {
-        if let NodeOutput::Group { output: Output::Write(_), .. } = output {
-            self.shared.advance_append_epoch();
+        if let NodeOutput::Group { group, output: Output::Write(_) } = output
+            && let Some(state) = self.groups.get(&group)
+        {
+            state.database.advance_append_epoch();
         }
         let queued = self.replicas.queued_writes().len();
         match self.replicas.process(output) {
@@ -64,6 +66,8 @@ impl<V: Send + 'static> Driver<V> {
         let before = state.hint.leader();
         state.hint.set_role(report.role, report.term, leader);
         if report.role == RoleKind::Leader {
+            // It may inherit abandoned locks, or an unfinished schema change.
+            state.database.touch();
             self.dispatch(group);
             self.begin_to_lead(group, report.term);
         } else {
@@ -76,6 +80,7 @@ impl<V: Send + 'static> Driver<V> {
         kotoba_runtime::debug!(%group, role = ?report.role, term = %report.term, ?leader, "role changed");
         if let Some(leader) = leader
             && before != Some(leader)
+            && DatabaseId::of(group).is_default()
             && let Some(member) = self.meta.members.get(&leader)
         {
             let node = member.node.clone();

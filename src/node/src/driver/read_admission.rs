@@ -1,6 +1,8 @@
 //! Admits transactions' readers to the partitions that this node leads, and keeps later writes above their timestamps. [`ReadTracker`]
 //! has the rules, and `docs/transactions.md` the reasons.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index, ReadMode, Refusal, Replica, Term};
 use kotoba_txn::{LeaderWindow, ReadTracker, SingleNodeCommit, Timestamp, WriteScope};
@@ -48,7 +50,7 @@ fn is_only_voter(replica: &Replica) -> bool {
 impl<V: Send + 'static> Driver<V> {
     /// This node has become the leader of a partition, or still is.
     pub(super) fn begin_to_lead(&mut self, group: GroupId, term: Term) {
-        if group == GroupId::META {
+        if group.is_control() {
             return;
         }
         let Some(inherited) = self.replicas.node().replica(group).map(|replica| replica.last().index) else {
@@ -58,7 +60,7 @@ impl<V: Send + 'static> Driver<V> {
         if state.led.as_ref().is_some_and(|led| led.term == term) {
             return;
         }
-        self.shared.append_counts().on_elected();
+        state.database.append_counts().on_elected();
         if let Some(before) = state.led.replace(Led::new(term, inherited)) {
             before.end();
         }
@@ -75,7 +77,7 @@ impl<V: Send + 'static> Driver<V> {
         if led.read_tracker.needs_timestamp() && !led.is_asked {
             led.is_asked = true;
             // A stopping node needs no timestamp.
-            let _ = self.shared.timestamps_wanted.send((group, led.term));
+            let _ = state.database.timestamps_wanted.send((group.local(), led.term));
         }
         if opens {
             for (timestamp, reader) in std::mem::take(&mut led.waiting) {
@@ -156,6 +158,7 @@ impl<V: Send + 'static> Driver<V> {
         let Some(led) = &mut state.led else {
             return refuse(reader, RequestError::Refused(Refusal::NotLeader(None)));
         };
+        state.database.touch();
         led.waiting.push((timestamp, reader));
         self.poll_read_tracker(group);
     }
@@ -183,9 +186,11 @@ impl<V: Send + 'static> Driver<V> {
     ) {
         // Gathered proposals would precede the commit in the log.
         self.propose_for(primary);
+        let Some(database) = self.groups.get(&primary).map(|state| Arc::clone(&state.database)) else {
+            return drop(reply.send(Err(RequestError::NotHere)));
+        };
         // Also the partitions that were not read: one may be the primary of an intent that was met.
-        let mut partitions =
-            self.meta.map.groups.iter().map(|placed| placed.group).filter(|group| *group != GroupId::META);
+        let mut partitions = database.id.groups(database.partitions).skip(1);
         let leads_all = partitions.all(|group| {
             self.replicas.node().replica(group).is_some_and(is_only_voter)
                 && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
@@ -193,7 +198,7 @@ impl<V: Send + 'static> Driver<V> {
         let read_tracker =
             self.read_tracker(primary).filter(|read_tracker| leads_all && read_tracker.takes_writes());
         let timestamp = read_tracker.and_then(|read_tracker| {
-            single_node.timestamp(*self.shared.append_counts(), self.shared.known(), read_tracker)
+            single_node.timestamp(*database.append_counts(), database.known(), read_tracker)
         });
         let Some(timestamp) = timestamp else {
             return drop(reply.send(Err(RequestError::Refused(Refusal::NotLeader(None)))));
@@ -222,11 +227,12 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// Retries each refused `Advance` that readers wait for.
-    pub(super) fn retry_read_trackers(&mut self) {
+    pub(super) fn retry_read_trackers(&mut self, groups: &[GroupId]) {
         let is_stuck = |led: &Led| led.read_tracker.before_write().is_some() && !led.waiting.is_empty();
-        let stuck = self.groups.iter().filter(|(_, state)| state.led.as_ref().is_some_and(is_stuck));
-        for group in stuck.map(|(&group, _)| group).collect::<Vec<_>>() {
-            self.propose_nothing(group);
+        for &group in groups {
+            if self.led(group).is_some_and(|led| is_stuck(led)) {
+                self.propose_nothing(group);
+            }
         }
     }
 }

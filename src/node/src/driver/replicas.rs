@@ -1,39 +1,53 @@
 //! Which replicas live on this node: they begin when the map says so, and end when their group has let go
 //! of them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     multiraft::Routes,
-    placement::{MemberStatus, MetaState},
+    placement::{MetaState, database::DatabaseId},
     raft::{GroupId, ReplicaId, Restored},
 };
 use kotoba_rpc::error::ErrorCode;
 
-use super::{Driver, groups::GroupState};
-use crate::{driver::watcher, handle::status::GroupFault};
+use super::{Driver, HeldGroup, founding::first_state, groups::GroupState};
+use crate::{
+    driver::watcher,
+    handle::{database::DatabaseState, status::GroupFault},
+};
 
 impl<V: Send + 'static> Driver<V> {
     /// The meta group's state changed: adopt its routes, and begin and end the replicas that it says.
     pub(super) fn adopt_meta(&mut self, meta: &Arc<MetaState>) {
-        self.meta = Arc::clone(meta);
+        let before = std::mem::replace(&mut self.meta, Arc::clone(meta));
         self.moves.follow(meta);
         self.peers.set_members_of(meta, self.shared.level());
-        for descriptor in &meta.map.groups {
+        for descriptor in meta.map.groups.iter().filter(|now| before.map.group(now.group) != Some(now)) {
             self.replicas.set_routes(descriptor.group, routes_of(meta, descriptor.group));
         }
-        let own = self.shared.peer;
-        let counts = meta.members.get(&own).is_some_and(|member| member.status == MemberStatus::Active);
-        if counts {
-            let living: BTreeMap<GroupId, ReplicaId> = meta.map.living_at(own).insert_all();
-            let gone = |(group, state): &(&GroupId, &GroupState)| living.get(*group) != Some(&state.id);
-            let gone: Vec<GroupId> = self.groups.iter().filter(gone).map(|(&group, _)| group).collect();
+        if meta.duty_of(self.shared.peer).is_some() {
+            let is_gone = |(group, state): &(&GroupId, &GroupState)| self.wanted(**group) != Some(state.id);
+            let gone: Vec<GroupId> = self.groups.iter().filter(is_gone).map(|(&group, _)| group).collect();
             gone.into_iter().for_each(|group| self.end_replica(group));
-            living.into_iter().for_each(|(group, id)| self.begin_replica(group, id));
+        }
+        self.begin_replicas();
+        self.find_leaders();
+    }
+
+    /// The replica that the map has on this node.
+    pub(super) fn wanted(&self, group: GroupId) -> Option<ReplicaId> {
+        self.meta.map.group(group)?.living_at(self.shared.peer)
+    }
+
+    /// Begins the replicas that the map has on this node, as far as they do not run.
+    pub(super) fn begin_replicas(&mut self) {
+        let (meta, own) = (Arc::clone(&self.meta), self.shared.peer);
+        if meta.duty_of(own).is_some() {
+            meta.map.living_at(own).for_each(|(group, id)| self.begin_replica(group, id));
+            self.submit_foundings();
         }
         watcher::set(self.replicas.node());
-        self.find_leaders();
     }
 
     /// The same from another node's word, because this one's replica of the meta group was damaged. Its own map may have been lost
@@ -57,30 +71,39 @@ impl<V: Send + 'static> Driver<V> {
         found.into_iter().for_each(|(group, report)| self.on_role(group, report));
     }
 
-    /// A new replica knows nothing, its own members included, and is sent everything.
+    /// A new replica knows nothing, its own members included, and is sent everything. Only the founders of a database know more.
     fn begin_replica(&mut self, group: GroupId, id: ReplicaId) {
-        if self.groups.contains_key(&group) || self.replicas.is_removing(group) {
+        if self.groups.contains_key(&group)
+            || self.replicas.is_removing(group)
+            || self.founding.contains(group)
+        {
             return;
         }
+        // In this order: a purge takes the state away first. The next map then lacks the group.
+        let directory = self.shared.directory();
+        let Some(database) = self.shared.database(DatabaseId::of(group)) else { return };
         if self.forgotten.remove(&group) == Some(id) && !mutant!(M278) {
-            self.hold(group, id);
+            self.hold(HeldGroup::empty(group, id), database);
             let what = "this node lost its map of replicas, and with it what this one may have promised";
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));
+        }
+        if let Some(first) = first_state(&directory, group, id) {
+            return self.founding.add(HeldGroup::empty(group, id), database, first);
         }
         let settings = self.settings.replica.settings(group, id);
         kotoba_runtime::info!(%group, replica = %id, "a new replica begins");
         self.replicas.begin(self.now, group, settings, Restored::default(), routes_of(&self.meta, group));
-        self.hold(group, id);
+        self.hold(HeldGroup::empty(group, id), database);
     }
 
-    fn hold(&mut self, group: GroupId, id: ReplicaId) {
-        let state = GroupState::new(id);
+    pub(super) fn hold(&mut self, held: HeldGroup, database: Arc<DatabaseState>) {
+        let (group, state) = (held.group, GroupState::new(held, database));
         let hint = Arc::clone(&state.hint);
         self.groups.insert(group, state);
         self.shared.hints.write().expect("no holder of this lock panics").insert(group, hint);
     }
 
-    fn end_replica(&mut self, group: GroupId) {
+    pub(super) fn end_replica(&mut self, group: GroupId) {
         let Some(mut state) = self.groups.remove(&group) else { return };
         kotoba_runtime::info!(%group, replica = %state.id, "a replica ends: its group has let go of it");
         let moved = GroupFault::new(ErrorCode::Unavailable, "it moved to another node");
@@ -89,6 +112,7 @@ impl<V: Send + 'static> Driver<V> {
         self.refuse_transfer(group, &moved);
         self.shared.hints.write().expect("no holder of this lock panics").remove(&group);
         let queued = self.replicas.queued_writes().len();
+        self.commits.forget(group);
         self.replicas.remove(group);
         self.show_writes(queued);
         self.shared.changes.send_modify(|changes| *changes += 1);
@@ -97,10 +121,8 @@ impl<V: Send + 'static> Driver<V> {
     /// Nothing is left of an ended replica: another one may begin.
     pub(super) fn on_forgotten(&mut self, group: GroupId) {
         self.replicas.deleted(group);
-        let wanted = self.meta.map.group(group).and_then(|group| group.living_at(self.shared.peer));
-        if let Some(id) = wanted {
-            self.begin_replica(group, id);
-            watcher::set(self.replicas.node());
+        if self.wanted(group).is_some() {
+            self.begin_replicas();
         }
     }
 }

@@ -9,7 +9,10 @@ use kotoba_base::{
 };
 use kotoba_consensus::{
     multiraft::NodeInput,
-    raft::{BusyReason, GroupId, Index, Input, Message, PeerId, Position, ReadId, ReadMode, Refusal, Term},
+    placement::database::DatabaseId,
+    raft::{
+        Body, BusyReason, GroupId, Index, Input, Message, PeerId, Position, ReadId, ReadMode, Refusal, Term,
+    },
 };
 use kotoba_graph::transaction::{advance_bytes, with_advance};
 use kotoba_host::replicas::Rejection;
@@ -157,8 +160,8 @@ impl<V: Send + 'static> Driver<V> {
             }
         }
         if !gathered.entries.is_empty() {
-            if group != GroupId::META {
-                self.shared.append_counts().on_appended(gathered.changes);
+            if let Some(state) = self.groups.get(&group).filter(|_| !group.is_control()) {
+                state.database.append_counts().on_appended(gathered.changes);
             }
             self.propose(group, gathered, prefixed);
         }
@@ -283,6 +286,12 @@ impl<V: Send + 'static> Driver<V> {
         message: Message,
         payload: Payload,
     ) {
+        if matches!(message.body, Body::VoteAsk(_))
+            && !DatabaseId::of(group).is_default()
+            && !self.groups.contains_key(&group)
+        {
+            return self.founding.keep_vote_request(sender, group, message);
+        }
         let (peer, from) = (sender.map(|peer| peer.0), message.from);
         match self.replicas.receive(sender, group, message, payload) {
             Ok(input) => self.step_group(group, input),

@@ -14,7 +14,7 @@ use kotoba_consensus::{
 };
 use kotoba_rpc::error::{ClusterError, DISKS_FULL, ErrorCode};
 
-use super::Shared;
+use super::NodeHandle;
 
 #[derive(Debug, Default)]
 pub struct Disks {
@@ -49,14 +49,13 @@ impl Disks {
     }
 }
 
-impl Shared {
+impl NodeHandle {
     /// Refuses new data for a partition of which a replica goes on from its disk's reserve.
     pub fn check_room(&self, partition: PartitionId) -> Result<(), ClusterError> {
-        if !self.disks.is_short.load(Relaxed) {
+        if !self.shared.disks.is_short.load(Relaxed) {
             return Ok(());
         }
-        let (meta, on_reserve) =
-            (self.meta.read().expect("no holder of this lock panics").clone(), self.disks.known().1.clone());
+        let (meta, on_reserve) = (self.meta(), self.shared.disks.known().1.clone());
         let is_holder = |peer: &PeerId| {
             meta.map.partition(partition).is_some_and(|group| group.living_at(*peer).is_some())
         };

@@ -1,4 +1,4 @@
-//! Requests to the driver about [write fences](kotoba_txn::Fence), and the other quorum reads of the meta group.
+//! Requests to the driver about [write fences](kotoba_txn::Fence), and the other quorum reads of the control group.
 
 use kotoba_consensus::raft::{GroupId, Index, PeerId};
 use kotoba_txn::{Fence, Leadership, LogEnd, TermReport};
@@ -12,13 +12,13 @@ pub enum FenceCommand {
     Create(oneshot::Sender<Option<(Fence, Vec<PeerId>)>>),
     /// Answered with whether this node leads all these partitions, and has fenced them.
     Accept { groups: Vec<GroupId>, index: Index, reply: oneshot::Sender<bool> },
-    /// Answered with the end of this node's log of the meta group.
+    /// Answered with the end of this node's log of the control group.
     LogEnd(oneshot::Sender<Option<LogEnd>>),
-    /// Answered with this node's term in the meta group.
+    /// Answered with this node's term in the control group.
     Term(oneshot::Sender<Option<TermReport>>),
-    /// Answered with this node's leadership of the meta group, and the nodes of its voters.
+    /// Answered with this node's leadership of the control group, and the nodes of its voters.
     Leadership(oneshot::Sender<Option<(Leadership, Vec<PeerId>)>>),
-    /// The meta group has committed this entry.
+    /// The control group has committed this entry.
     Lift(Index),
 }
 
@@ -29,7 +29,7 @@ impl NodeHandle {
         command: impl FnOnce(oneshot::Sender<T>) -> FenceCommand,
     ) -> T {
         let (reply, answer) = oneshot::channel();
-        match self.send(Command::Fence(command(reply))).await {
+        match self.send(Command::Fence(self.database.id, command(reply))).await {
             Ok(()) => answer.await.unwrap_or_default(),
             Err(_) => T::default(),
         }

@@ -5,58 +5,52 @@
 //! from [`Shared`] without asking.
 
 pub mod calls;
+pub mod database;
 pub mod disks;
 mod errors;
 pub mod fence;
 pub(crate) mod flushes;
 pub mod metrics;
 mod recency;
+mod shared;
 pub mod status;
 pub(crate) mod timestamp_age;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, RwLock,
-        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc, Mutex, MutexGuard, OnceLock,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
-use kotoba_base::level::FeatureLevel;
+pub use errors::of_request;
+use futures_util::future::BoxFuture;
+pub(crate) use kotoba_base::limits::COMMANDS_WAITING_MAX;
 use kotoba_consensus::{
-    placement::{
-        LevelRefusal, MetaGroup, MetaOutcome, MetaState, Plan, Registers, TimeAnchors, health::HealthView,
-    },
+    placement::{LevelRefusal, MetaOutcome, MetaState, database::DatabaseId},
     raft::{
-        Body, GroupId, GroupMap, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term,
-        TransferOutcome,
+        Body, GroupId, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term, TransferOutcome,
     },
 };
 use kotoba_graph::{Outcome, single::Report, transaction::Answer};
 use kotoba_rpc::{
-    types::{ClusterEvent, HealthProblem, Staleness},
+    error::{ClusterError, ErrorCode},
+    types::{HealthProblem, Staleness},
     wire::{GroupMembers, InboundFrame},
 };
 use kotoba_runtime::clock;
-use kotoba_storage::wal::WalMetrics;
-use kotoba_txn::{AppendCounts, LeaderWindow, SingleNodeCommit, Timestamp, WriteScope};
+use kotoba_txn::{LeaderWindow, SingleNodeCommit, Timestamp, WriteScope};
+pub use shared::Shared;
 use tokio::{
-    sync::{broadcast, mpsc, oneshot, watch},
+    sync::{mpsc, oneshot},
     time::Instant,
 };
 
 use self::{
+    database::{DatabaseState, Phase},
     fence::FenceCommand,
-    flushes::FlushTimer,
-    metrics::Metrics,
     recency::Recency,
     status::{GroupFault, GroupStatus},
-    timestamp_age::TimestampAge,
 };
-pub use errors::of_request;
-pub(crate) use kotoba_base::limits::COMMANDS_WAITING_MAX;
 
 /// A request to the driver loop.
 #[derive(Debug)]
@@ -92,7 +86,7 @@ pub enum Command {
     /// The timestamp that a partition's leader requested in this term; `None`: the allocation failed.
     LeaderTimestamp { group: GroupId, term: Term, timestamp: Option<Timestamp> },
     /// Create, accept, check or lift a write fence.
-    Fence(FenceCommand),
+    Fence(DatabaseId, FenceCommand),
     /// Hand leadership of a group over, to this replica or to the best one; answered when that has
     /// ended, within an election time-out and a heartbeat.
     Transfer { group: GroupId, to: Option<ReplicaId>, reply: oneshot::Sender<TransferResult> },
@@ -110,14 +104,46 @@ pub enum Command {
     PeerClosed(PeerId),
     /// [`Shared::health`] has changed.
     HealthChanged,
-    /// What every group of this node is doing.
-    Status(oneshot::Sender<Vec<GroupStatus>>),
+    /// What this node's groups of a database are doing.
+    Status(DatabaseId, oneshot::Sender<Vec<GroupStatus>>),
     /// Go on removing from the log's files what was applied at the first such request; answered with whether that is done.
     ScrubLog { request: u64, reply: oneshot::Sender<bool> },
     /// Remove the snapshot files of earlier states; answered with whether that has succeeded.
     ScrubSnapshots(oneshot::Sender<bool>),
     /// Flush, persist and stop.
     Stop(oneshot::Sender<()>),
+}
+
+impl Command {
+    /// Replaces a database's local group ids by global ones.
+    fn globalize(&mut self, database: DatabaseId) {
+        let map = |group: &mut GroupId| *group = database.group(*group);
+        match self {
+            Self::Propose { group, .. }
+            | Self::Read { group, .. }
+            | Self::WaitApplied { group, .. }
+            | Self::LeaderTimestamp { group, .. }
+            | Self::Transfer { group, .. }
+            | Self::Consensus { group, .. }
+            | Self::TakeOut { group, .. } => map(group),
+            Self::Enter { group, single_node, .. } => {
+                single_node.iter_mut().flat_map(|commit| &mut commit.1).chain([group]).for_each(map);
+            }
+            Self::Admit { groups, .. } | Self::Fence(_, FenceCommand::Accept { groups, .. }) => {
+                groups.iter_mut().for_each(map);
+            }
+            Self::Fence(..)
+            | Self::Frame { .. }
+            | Self::Members(_)
+            | Self::AdoptMeta(_)
+            | Self::PeerClosed(_)
+            | Self::HealthChanged
+            | Self::Status(..)
+            | Self::ScrubLog { .. }
+            | Self::ScrubSnapshots(_)
+            | Self::Stop(_) => {}
+        }
+    }
 }
 
 /// A reader's admission index, from which on a partition's state can serve it. The local state includes it.
@@ -206,56 +232,6 @@ pub enum RequestError {
     Stopping,
 }
 
-/// What a node knows and anyone may look at: hints, never decisions.
-pub struct Shared {
-    /// The meta group's state as applied here.
-    pub(crate) meta: RwLock<Arc<MetaState>>,
-    /// The members that are marked absent. Never older than `meta`.
-    pub(crate) absent: RwLock<BTreeSet<PeerId>>,
-    /// The cluster's feature level, as far as it is known here. It only rises.
-    pub(crate) level: AtomicU32,
-    /// The upper bound of the reserved timestamps. It only rises.
-    pub reserved: AtomicU64,
-    /// The highest timestamp that this node knows to have been issued.
-    pub(crate) known: AtomicU64,
-    pub timestamp_age: TimestampAge,
-    /// The meta group's time anchors, as far as they are known here.
-    pub(crate) anchors: RwLock<Arc<TimeAnchors>>,
-    /// The timestamp of the last erasure that this node has removed from its files.
-    pub scrubbed: AtomicU64,
-    /// The meta group's registers, as far as they are known here. Their version only rises.
-    pub registers: watch::Sender<Arc<Registers>>,
-    /// Partitions whose leader, which is this node in that term, needs a timestamp.
-    pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
-    /// The highest fence that has held back a write here.
-    pub blocking_fence: watch::Sender<Index>,
-    /// Per group: who leads, as far as this node knows.
-    pub hints: RwLock<GroupMap<Arc<GroupHint>>>,
-    /// Figures of the log's writer.
-    pub log: Arc<WalMetrics>,
-    /// What is measured.
-    pub metrics: Metrics,
-    /// What subscribers are told.
-    pub events: broadcast::Sender<ClusterEvent>,
-    /// Changes whenever any group's role or leader does.
-    pub changes: watch::Sender<u64>,
-    /// Rises before a log of this node grows, and when a replica fails.
-    pub append_epoch: AtomicU64,
-    /// What the driver has appended to partitions.
-    pub(crate) append_counts: Mutex<AppendCounts>,
-    /// There is no room on the disk.
-    pub disk_full: AtomicBool,
-    pub disks: disks::Disks,
-    /// How long the log takes to flush.
-    pub(crate) flushes: FlushTimer,
-    /// Which members are sick.
-    pub health: watch::Sender<HealthView>,
-    /// The node is stopping: it sheds leaderships, and its health reports tell the peers.
-    pub draining: AtomicBool,
-    /// This node's number.
-    pub peer: PeerId,
-}
-
 /// Hints about one group, updated by the driver.
 #[derive(Debug, Default)]
 pub struct GroupHint {
@@ -266,6 +242,7 @@ pub struct GroupHint {
     /// The commit index that the replica started with.
     replay_end: AtomicU64,
     role: AtomicU64,
+    is_sealed: AtomicBool,
     fault: OnceLock<GroupFault>,
     recency: Mutex<Recency>,
     /// Where members last compared their states, and the state digest there.
@@ -347,102 +324,85 @@ impl GroupHint {
         self.applied().0 < self.replay_end.load(Ordering::Acquire)
     }
 
+    /// Call this before [`Self::set_applied`].
+    pub(crate) fn set_sealed(&self, is_sealed: bool) {
+        self.is_sealed.store(is_sealed, Ordering::Release);
+    }
+
     pub(crate) fn set_applied(&self, index: Index) {
         self.applied.store(index.0, Ordering::Release);
     }
 }
 
-impl Shared {
-    /// See [`Shared::append_epoch`].
-    pub(crate) fn advance_append_epoch(&self) {
-        self.append_epoch.fetch_add(1, Ordering::Release);
-    }
-
-    pub fn append_counts(&self) -> MutexGuard<'_, AppendCounts> {
-        self.append_counts.lock().expect("no holder of this lock panics")
-    }
-
-    /// The cluster's feature level.
-    pub fn level(&self) -> FeatureLevel {
-        FeatureLevel::common(self.level.load(Ordering::Acquire))
-    }
-
-    /// The highest timestamp that this node knows to have been issued.
-    pub fn known(&self) -> Timestamp {
-        Timestamp(self.known.load(Ordering::Acquire))
-    }
-
-    /// Notes a timestamp from the oracle or a partition. A client's timestamp must not be trusted for this.
-    pub fn learn_timestamp(&self, timestamp: Timestamp) {
-        if timestamp > self.known() {
-            self.known.fetch_max(timestamp.0, Ordering::AcqRel);
-        }
-    }
-
-    /// The members that are marked absent.
-    pub fn absent(&self) -> BTreeSet<PeerId> {
-        self.absent.read().expect("no holder of this lock panics").clone()
-    }
-
-    /// What should move next, where these members are absent.
-    pub fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
-        Plan::at_level(meta, absent, self.level())
-    }
-
-    /// The meta group's registers.
-    pub fn registers(&self) -> Arc<Registers> {
-        Arc::clone(&self.registers.borrow())
-    }
-
-    pub fn anchors(&self) -> Arc<TimeAnchors> {
-        Arc::clone(&self.anchors.read().expect("no holder of this lock panics"))
-    }
-
-    /// Remembers registers that are committed, unless later ones are known.
-    pub fn learn_registers(&self, registers: &Registers) {
-        self.registers.send_if_modified(|known| {
-            let is_later = registers.version() > known.version();
-            if is_later {
-                *known = Arc::new(registers.clone());
-            }
-            is_later
-        });
-    }
-
-    /// Remembers what the meta group decided, and returns it, unless something later is known.
-    pub fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
-        self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
-        self.reserved.fetch_max(meta.numbers(), Ordering::AcqRel);
-        self.learn_registers(meta.registers());
-        let latest = |anchors: &TimeAnchors| anchors.as_slice().last().map(|anchor| anchor.timestamp);
-        if latest(meta.anchors()) > latest(&self.anchors()) {
-            *self.anchors.write().expect("no holder of this lock panics") = Arc::new(meta.anchors().clone());
-        }
-        let (absent, meta) = (meta.absent().clone(), meta.into_state());
-        let mut known = self.meta.write().expect("no holder of this lock panics");
-        if meta.map.epoch < known.map.epoch {
-            return None;
-        }
-        *self.absent.write().expect("no holder of this lock panics") = absent;
-        *known = Arc::new(meta);
-        Some(Arc::clone(&known))
-    }
-}
-
-impl fmt::Debug for Shared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared").field("peer", &self.peer).finish_non_exhaustive()
-    }
-}
-
-/// A cheap reference to a running node's driver.
+/// A cheap reference to a running node's driver, for one database. It takes local group ids, so [`GroupId::META`] stands for the
+/// database's control group.
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
     pub commands: mpsc::Sender<Command>,
     pub shared: Arc<Shared>,
+    pub database: Arc<DatabaseState>,
 }
 
 impl NodeHandle {
+    /// The handle of the default database.
+    pub(crate) fn new(commands: mpsc::Sender<Command>, shared: Arc<Shared>) -> Self {
+        Self { commands, database: Arc::clone(&shared.default_database), shared }
+    }
+
+    /// `None`: the database is purged, or not known yet.
+    pub fn of_database(&self, id: DatabaseId) -> Option<Self> {
+        Some(Self {
+            commands: self.commands.clone(),
+            shared: Arc::clone(&self.shared),
+            database: self.shared.database(id)?,
+        })
+    }
+
+    /// Runs a background task until the database is purged. That of an idle database also has to be told when the node stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        if self.database.id.is_default() {
+            return drop(kotoba_runtime::spawn(task));
+        }
+        let Self { commands, database, .. } = self.clone();
+        kotoba_runtime::spawn(async move {
+            tokio::select! {
+                biased;
+                () = task => {}
+                () = commands.closed() => {}
+                () = database.until(|phase| phase == Phase::Purged) => {}
+            }
+        });
+    }
+
+    /// A strong reader checks this once the replica has applied its read index: this node may not have heard of a drop.
+    pub fn check_seal(&self, group: GroupId) -> Result<(), ClusterError> {
+        let is_sealed = || self.hint(group).is_none_or(|hint| hint.is_sealed.load(Ordering::Acquire));
+        if !self.database.id.is_default() && is_sealed() && !mutant!(M441) {
+            return Err(ClusterError::new(
+                ErrorCode::Unavailable,
+                "the database is being dropped or started",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The global ids of this node's replicas that are out of service, in all databases but this one.
+    pub fn failed_in_other_databases(&self) -> Vec<GroupId> {
+        let failed =
+            self.all_hints().into_iter().filter(|(_, hint)| hint.fault().is_some()).map(|(group, _)| group);
+        failed.filter(|group| DatabaseId::of(*group) != self.database.id).collect()
+    }
+
+    /// This node's replicas of all databases, by their global ids.
+    pub fn all_hints(&self) -> Vec<(GroupId, Arc<GroupHint>)> {
+        let hints = self.shared.hints.read().expect("no holder of this lock panics");
+        hints.iter().map(|(group, hint)| (*group, Arc::clone(hint))).collect()
+    }
+
     /// See [`Command::ScrubLog`].
     pub async fn scrub_log(&self, request: u64) -> Result<bool, RequestError> {
         let (reply, answer) = oneshot::channel();
@@ -520,12 +480,11 @@ impl NodeHandle {
     /// Lets others lead what this node leads, and returns when they do: until then its votes may be
     /// needed.
     pub async fn hand_over(&self) {
-        let led =
-            |(group, hint): (&GroupId, &Arc<GroupHint>)| hint.leads().then(|| (*group, Arc::clone(hint)));
-        let led: Vec<_> =
-            self.shared.hints.read().expect("no holder of this lock panics").iter().filter_map(led).collect();
-        let handing_over = led.into_iter().map(|(group, hint)| {
-            let handle = self.clone();
+        let led = self.all_hints().into_iter().filter(|(_, hint)| hint.leads());
+        let led = led.filter_map(|(group, hint)| {
+            Some((self.of_database(DatabaseId::of(group))?, group.local(), hint))
+        });
+        let handing_over = led.map(|(handle, group, hint)| {
             kotoba_runtime::spawn(async move {
                 let mut changes = handle.shared.changes.subscribe();
                 if let Ok(TransferOutcome::SteppedDown) = handle.transfer(group, None).await {
@@ -542,14 +501,20 @@ impl NodeHandle {
         }
     }
 
-    /// What every group of this node is doing.
+    /// What this node's groups of the database are doing.
     pub async fn status(&self) -> Result<Vec<GroupStatus>, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Status(reply)).await?;
+        self.send(Command::Status(self.database.id, reply)).await?;
         answer.await.map_err(|_| RequestError::Stopping)
     }
 
-    pub async fn send(&self, command: Command) -> Result<(), RequestError> {
+    pub(crate) fn try_send(&self, mut command: Command) -> Result<(), mpsc::error::TrySendError<()>> {
+        command.globalize(self.database.id);
+        self.commands.try_reserve().map(|permit| permit.send(command))
+    }
+
+    pub async fn send(&self, mut command: Command) -> Result<(), RequestError> {
+        command.globalize(self.database.id);
         self.commands.send(command).await.map_err(|_| RequestError::Stopping)
     }
 
@@ -561,12 +526,18 @@ impl NodeHandle {
 
     /// The hint about a group this node has.
     pub fn hint(&self, group: GroupId) -> Option<Arc<GroupHint>> {
-        self.shared.hints.read().expect("no holder of this lock panics").get(&group).cloned()
+        self.shared
+            .hints
+            .read()
+            .expect("no holder of this lock panics")
+            .get(&self.database.id.group(group))
+            .cloned()
     }
 
-    /// The meta group's state as applied here.
+    /// The meta group's state as applied here, with the database's map. That of the default database has all other groups too.
     pub fn meta(&self) -> Arc<MetaState> {
-        Arc::clone(&self.shared.meta.read().expect("no holder of this lock panics"))
+        let meta = self.shared.meta();
+        if self.database.id.is_default() { meta } else { self.database.view_of(&meta) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::PartitionId,
+    placement::{PartitionId, database::DatabaseId},
     raft::{GroupId, Index, PeerId, Replica, RoleKind, Term},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -60,8 +60,12 @@ impl fmt::Display for GroupFault {
 
 /// A group as people know it.
 pub fn name_of(group: GroupId) -> String {
-    PartitionId::of_group(group)
-        .map_or_else(|| "the meta group".to_owned(), |partition| format!("partition {}", partition.0))
+    match (PartitionId::of_group(group.local()), DatabaseId::of(group)) {
+        (None, DatabaseId::DEFAULT) => "the meta group".to_owned(),
+        (None, database) => format!("the control group of database {database}"),
+        (Some(PartitionId(partition)), DatabaseId::DEFAULT) => format!("partition {partition}"),
+        (Some(PartitionId(partition)), database) => format!("partition {partition} of database {database}"),
+    }
 }
 
 /// What one group of this node is doing.

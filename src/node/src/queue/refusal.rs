@@ -65,6 +65,7 @@ pub(super) const fn is_refusal(code: ErrorCode) -> bool {
         | ErrorCode::Tls
         | ErrorCode::Unauthenticated
         | ErrorCode::PermissionDenied
+        | ErrorCode::DatabaseNotFound
         | ErrorCode::ClusterSecret => false,
         _ => kotoba_base::unknown_variant(),
     }

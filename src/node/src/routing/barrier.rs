@@ -82,7 +82,8 @@ impl Barriers {
             ReadUntil::Applied
         };
         let index = self.confirm_until(partition.group(), mode, goal, until).await?;
-        self.applied_until(partition, index, until).await
+        let applied = self.applied_until(partition, index, until).await?;
+        self.handle.check_seal(partition.group()).map(|()| applied)
     }
 
     /// How old this node's state of the partition may be. While somebody wants to know, the leader is asked now and

@@ -100,6 +100,6 @@ impl Router {
 
     /// The highest known timestamp. No transaction that this node has acknowledged has a higher one.
     pub fn known(&self) -> Timestamp {
-        self.handle.shared.known()
+        self.handle.database.known()
     }
 }

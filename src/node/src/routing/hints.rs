@@ -55,9 +55,9 @@ impl Routing {
         self.handle.shared.level()
     }
 
-    /// The meta group's registers.
+    /// The database's registers.
     pub fn registers(&self) -> Arc<kotoba_consensus::placement::Registers> {
-        self.handle.shared.registers()
+        self.handle.database.registers()
     }
 
     /// This node's replica of the group, while it is in service. One that is not, or has not received its

@@ -57,11 +57,11 @@ impl Router {
 
     /// Whether a single write has to wait for a recent timestamp. A cluster without transactions does not depend on the oracle.
     pub(crate) fn needs_recent_timestamp(&self) -> bool {
-        let shared = &self.handle.shared;
-        let has_times =
-            shared.reserved.load(Ordering::Relaxed) > 0 && shared.level() >= FeatureLevel::CHANGE_ROWS;
+        let (shared, database) = (&self.handle.shared, &self.handle.database);
+        let has_times = (!database.id.is_default() || database.reserved.load(Ordering::Relaxed) > 0)
+            && shared.level() >= FeatureLevel::CHANGE_ROWS;
         let Some(hooks) = self.hooks.get().filter(|_| has_times) else { return false };
-        let refresh = shared.timestamp_age.due();
+        let refresh = database.timestamp_age.due();
         if refresh == Refresh::InBackground {
             // A node that is stopping needs none.
             _ = hooks.send((TransactionHook::RefreshTimestamp, oneshot::channel().0));

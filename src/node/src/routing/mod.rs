@@ -15,18 +15,16 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use kotoba_db_cluster_proto::v1::{
-    ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
-};
-use tokio::time::timeout;
-
 pub(crate) use barrier::Barriers;
+use bytes::Bytes;
 pub use hints::{Route, Routing};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{PartitionId, health::TICK},
+    placement::{PartitionId, database::DatabaseId, health::TICK},
     raft::{GroupId, PeerId, ReadMode},
+};
+use kotoba_db_cluster_proto::v1::{
+    ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
 };
 use kotoba_graph::{Block, Cid, transaction::ReadScope};
 use kotoba_rpc::{
@@ -36,10 +34,15 @@ use kotoba_rpc::{
 };
 use kotoba_runtime::tasks::JoinSet;
 use locations::{Locations, Targets};
+use tokio::time::timeout;
 
-use crate::{handle::NodeHandle, peers::Peers, state::local::LocalReads};
+use crate::{
+    handle::NodeHandle,
+    peers::{ForwardResponder, Peers},
+    state::local::LocalReads,
+};
 
-/// Routes each request to a node that can serve it.
+/// Routes each request of a database to a node that can serve it.
 #[derive(Debug)]
 pub struct Router {
     pub handle: NodeHandle,
@@ -86,6 +89,30 @@ impl Router {
         })
     }
 
+    /// A new router for a database. `None`: it is purged, or not known yet.
+    pub fn of_database(&self, id: DatabaseId) -> Option<Arc<Self>> {
+        let handle = self.handle.of_database(id)?;
+        let (routing, channels) = (Routing::new(handle.clone()), self.channels.of_database(id));
+        Some(Self::new(
+            handle,
+            routing.into(),
+            self.peers.clone(),
+            channels.into(),
+            self.reads.of_database(id),
+            self.deadline,
+        ))
+    }
+
+    /// Has another node propose an entry. The wire names the partition by its global group id, less one.
+    pub fn forward(&self, peer: PeerId, partition: PartitionId, entry: Bytes, responder: ForwardResponder) {
+        self.peers.forward_with(
+            peer,
+            self.handle.database.id.group(partition.group()).0 - 1,
+            entry,
+            responder,
+        );
+    }
+
     /// Like [`Routing::route`], but guesses no node that is away while others are there: a call to a silent machine takes its
     /// whole time-out, and a transaction makes many.
     pub fn route(&self, group: GroupId, attempt: u32) -> Route {
@@ -126,7 +153,7 @@ impl Router {
     /// Adds to an answer what helps the client to route the next request.
     pub(crate) fn sign(&self, response: &mut ClientResponse) {
         let meta = self.routing.meta();
-        self.handle.shared.learn_timestamp(kotoba_txn::Timestamp(response.number));
+        self.handle.database.learn_timestamp(kotoba_txn::Timestamp(response.number));
         response.map_epoch = meta.map.epoch;
         if response.leader_address.is_empty() {
             let leader = self.routing.leader(PartitionId(response.partition).group());

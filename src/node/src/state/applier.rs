@@ -14,7 +14,7 @@ use std::{
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{MetaGroup, MetaState},
+    placement::{MetaGroup, MetaState, database::DatabaseId},
     raft::{GroupId, GroupMap, Index, Position},
 };
 use kotoba_graph::{SharedLiveNodes, VerifyId, snapshot::ImportError};
@@ -38,6 +38,8 @@ pub(crate) enum Job<V> {
     Apply(Vec<Portion>),
     /// Note how far a group's state was applied before the restart, so that its log is purged without a new entry.
     Resume { group: GroupId, applied: Index },
+    /// Make the first states of a new database's groups durable.
+    Found(Vec<GroupId>),
     /// Put a received snapshot in the place of a group's state.
     Install { group: GroupId, position: Position, file: PathBuf },
     /// Hand a view of a group's state to the snapshot builder.
@@ -84,6 +86,7 @@ pub(crate) struct Reached {
     pub(crate) digest: u128,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
+    pub(crate) is_sealed: bool,
 }
 
 /// Entries that were applied.
@@ -113,7 +116,9 @@ pub(crate) enum ApplyEvent {
     /// Entries were applied.
     Applied(Done),
     /// A snapshot is installed.
-    Installed { group: GroupId, index: Index, digest: u128, clock: Timestamp },
+    Installed(Reached),
+    /// A group's first state, which has this digest, is durable.
+    Founded(GroupId, u128),
     /// The meta group's state changed.
     Meta(Arc<MetaState>),
     /// The state of a group has another feature level.
@@ -183,6 +188,7 @@ impl<S: GraphStore> Applier<S> {
                 self.report(ApplyEvent::Applied(done));
             }
             Job::Resume { group, applied } => self.applied.insert(group, applied),
+            Job::Found(groups) => self.found(&groups),
             Job::Install { group, position, file } => self.install(group, position, &file),
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
             Job::Forget { group } => self.forget(group),
@@ -248,8 +254,9 @@ impl<S: GraphStore> Applier<S> {
             let (applied, behind) = rest.split_at(count);
             rest = behind;
             let Some(last) = applied.last().map(|entry| entry.index) else { return };
-            let (digest, clock) = (batch.digest, batch.clock);
-            done.reached.push(Reached { group, index: last, digest, clock });
+            let Batch { digest, clock, is_sealed, .. } = batch;
+            done.reached.push(Reached { group, index: last, digest, clock, is_sealed });
+            self.publish_control(group);
             match batch.verify {
                 Some((index, BACKGROUND)) => done.compared.push((group, index, batch.digest)),
                 Some((index, _)) => self.views.keep(group, index, self.store.group_view(group)),
@@ -271,6 +278,26 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
+    fn publish_control(&self, group: GroupId) {
+        if let Some(control) = self.machines.get(&group).and_then(Machine::control)
+            && let Some(database) = self.shared.database(DatabaseId::of(group))
+        {
+            database.learn_control(control);
+        }
+    }
+
+    fn found(&mut self, groups: &[GroupId]) {
+        let digests: Result<Vec<_>, _> =
+            groups.iter().map(|group| machine::found(&self.store, *group)).collect();
+        match digests.and_then(|digests| self.store.persist().map(|()| digests)).map_err(ClusterError::from) {
+            Ok(digests) => groups
+                .iter()
+                .zip(digests)
+                .for_each(|(group, digest)| self.report(ApplyEvent::Founded(*group, digest))),
+            Err(error) => groups.iter().for_each(|group| self.fail(*group, Vec::new(), &error)),
+        }
+    }
+
     fn install(&mut self, group: GroupId, position: Position, file: &std::path::Path) {
         if !mutant!(M277) {
             self.machines.remove(&group);
@@ -281,13 +308,14 @@ impl<S: GraphStore> Applier<S> {
         match opened {
             Ok(machine) => {
                 let (index, digest, state) = (position.index, machine.digest(), machine.meta().cloned());
-                let (level, clock) = (machine.level(), machine.clock());
+                let (level, clock, is_sealed) = (machine.level(), machine.clock(), machine.is_sealed());
+                self.publish_control(group);
                 self.applied.insert(group, index);
                 if let Some(state) = state {
                     self.publish_meta(state);
                 }
                 self.report(ApplyEvent::Level(group, level));
-                self.report(ApplyEvent::Installed { group, index, digest, clock });
+                self.report(ApplyEvent::Installed(Reached { group, index, digest, clock, is_sealed }));
             }
             Err(ImportError::Store(error)) => self.fail(group, Vec::new(), &error.into()),
             Err(error) => {
@@ -378,6 +406,7 @@ pub(crate) struct Batch {
     pub(crate) digest: u128,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
+    pub(crate) is_sealed: bool,
 }
 
 #[cfg(test)]

@@ -3,13 +3,15 @@
 //! The boundary to the graph store: everything above it speaks of partitions and entities, and
 //! decides itself how fresh a replica must be before it is asked.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use std::ops::Range;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::PartitionId;
+use kotoba_consensus::placement::{PartitionId, database::DatabaseId};
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
     history::{Purge, Usage, UsageScan},
@@ -24,6 +26,9 @@ use kotoba_txn::{Holder, Timestamp};
 /// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
 /// called where blocking is allowed.
 pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
+    /// The reads of another database on the same store.
+    fn of_database(&self, id: DatabaseId) -> Arc<dyn LocalReads>;
+
     /// The current version of an entity by its identity, deleted or not.
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;
     /// Generations of nodes; 0 for one that does not live.
@@ -110,7 +115,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     }
     /// Removes a table from the row cache.
     fn evict_rows(&self, _partition: PartitionId, _table: CachedTable) {}
-    /// A count of the versions that all replicas here have stored, from feature level 9.
+    /// A count of the versions that the database's replicas here have stored, from feature level 9.
     fn versions_written(&self) -> u64 {
         0
     }

@@ -1,10 +1,10 @@
-//! The state machine of one group: the graph, or the meta group's own.
+//! The state machine of one group: the graph, or that of the meta group or a control group.
 
 use std::{ops::ControlFlow, sync::Arc};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::MetaGroup,
+    placement::{LevelCommand, MetaGroup, MetaOutcome, database::ControlState},
     raft::{GroupId, Index, Position},
 };
 use kotoba_graph::{self as graph, Applied, ApplyResult, GraphMachine, SharedLiveNodes};
@@ -14,17 +14,19 @@ use kotoba_storage::{
 };
 use kotoba_txn::{Outcome, Timestamp};
 
-use super::applier::Batch;
+use super::{applier::Batch, first_state::GENESIS};
 use crate::{
     handle::AppliedOutcome,
     probe::{self, Event},
 };
 
-/// The table byte of the meta group's one row.
+/// The table byte of the one row that the meta group and each control group have.
 const META_TABLE: u8 = 0x40;
+/// The feature level at which a database's groups begin.
+pub(crate) const FOUNDING_LEVEL: FeatureLevel = FeatureLevel::COMMIT_IDS;
 
-fn meta_key() -> Vec<u8> {
-    let mut key = graph::group_prefix(GroupId::META).to_vec();
+fn row_key(group: GroupId) -> Vec<u8> {
+    let mut key = graph::group_prefix(group).to_vec();
     key.push(META_TABLE);
     key
 }
@@ -34,8 +36,26 @@ fn meta_key() -> Vec<u8> {
 /// # Errors
 /// Where the store fails or the row does not decode.
 pub(crate) fn stored_meta(view: &impl ReadView) -> Result<Option<MetaGroup>, StoreError> {
-    let Some(row) = view.get(&meta_key())? else { return Ok(None) };
+    let Some(row) = view.get(&row_key(GroupId::META))? else { return Ok(None) };
     MetaGroup::decode(&row).map(Some).map_err(|_| StoreError::Damaged("the meta group's state"))
+}
+
+/// A control group's state as the store holds it.
+pub(crate) fn stored_control(
+    view: &impl ReadView,
+    group: GroupId,
+) -> Result<Option<ControlState>, StoreError> {
+    let Some(row) = view.get(&row_key(group))? else { return Ok(None) };
+    ControlState::decode(&row).map(Some).map_err(|_| StoreError::Damaged("a control group's state"))
+}
+
+/// Gives a group of a new database its first state, which is the same at all founders. Returns its digest.
+pub(crate) fn found<S: GraphStore>(store: &S, group: GroupId) -> Result<u128, StoreError> {
+    store.end_group(group)?;
+    if group.is_control() {
+        return commit_row(store, group, ControlState::EMPTY.encode(), GENESIS);
+    }
+    Ok(GraphMachine::create_at_level(store, group, GENESIS, FOUNDING_LEVEL)?.digest())
 }
 
 /// Gives the meta group its first state.
@@ -47,15 +67,20 @@ pub(crate) fn create_meta<S: GraphStore>(
     state: &MetaGroup,
     position: Position,
 ) -> Result<(), StoreError> {
-    commit_meta(store, state, position).map(|_| ())
+    commit_row(store, GroupId::META, state.encode(), position).map(|_| ())
 }
 
-fn commit_meta<S: GraphStore>(store: &S, state: &MetaGroup, position: Position) -> Result<u128, StoreError> {
-    let (key, value) = (meta_key(), state.encode());
+fn commit_row<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    value: Vec<u8>,
+    position: Position,
+) -> Result<u128, StoreError> {
+    let key = row_key(group);
     let digest = graph::digest::row_sum(&key, &value);
     let mut batch = StoreBatch::new();
     batch.put(key, value);
-    batch.put(Applied::key(GroupId::META), Applied { position, digest }.encode());
+    batch.put(Applied::key(group), Applied { position, digest }.encode());
     store.commit(batch)?;
     Ok(digest)
 }
@@ -89,6 +114,7 @@ pub(crate) struct Machine<S> {
 enum Kind {
     Graph(Box<GraphMachine>),
     Meta { state: Box<MetaGroup>, applied: Position, digest: u128 },
+    Control { group: GroupId, state: Box<ControlState>, applied: Position, digest: u128 },
 }
 
 impl<S: GraphStore> Machine<S> {
@@ -101,6 +127,10 @@ impl<S: GraphStore> Machine<S> {
             let applied = graph::applied(&store, group)?.ok_or(StoreError::NoState(group.0))?;
             let state = stored_meta(&store)?.ok_or(StoreError::NoState(group.0))?;
             Kind::Meta { state: Box::new(state), applied: applied.position, digest: applied.digest }
+        } else if group.is_control() {
+            let applied = graph::applied(&store, group)?.ok_or(StoreError::NoState(group.0))?;
+            let state = stored_control(&store, group)?.ok_or(StoreError::NoState(group.0))?;
+            Kind::Control { group, state: Box::new(state), applied: applied.position, digest: applied.digest }
         } else {
             Kind::Graph(Box::new(GraphMachine::open(&store, group)?))
         };
@@ -118,7 +148,7 @@ impl<S: GraphStore> Machine<S> {
     pub(crate) fn digest(&self) -> u128 {
         match &self.kind {
             Kind::Graph(machine) => machine.digest(),
-            Kind::Meta { digest, .. } => *digest,
+            Kind::Meta { digest, .. } | Kind::Control { digest, .. } => *digest,
         }
     }
 
@@ -126,16 +156,24 @@ impl<S: GraphStore> Machine<S> {
     pub(crate) fn clock(&self) -> Timestamp {
         match &self.kind {
             Kind::Graph(machine) => machine.clock(),
-            Kind::Meta { .. } => Timestamp::ZERO,
+            Kind::Meta { .. } | Kind::Control { .. } => Timestamp::ZERO,
         }
     }
 
     /// The meta group's state, where this is it.
     pub(crate) fn meta(&self) -> Option<&MetaGroup> {
         match &self.kind {
-            Kind::Graph(_) => None,
+            Kind::Graph(_) | Kind::Control { .. } => None,
             Kind::Meta { state, .. } => Some(state),
         }
+    }
+
+    pub(crate) fn control(&self) -> Option<&ControlState> {
+        if let Kind::Control { state, .. } = &self.kind { Some(state) } else { None }
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        matches!(&self.kind, Kind::Graph(machine) if machine.is_sealed())
     }
 
     /// The feature level of a partition's state. The meta group has that of the cluster.
@@ -143,6 +181,7 @@ impl<S: GraphStore> Machine<S> {
         match &self.kind {
             Kind::Graph(machine) => machine.level(),
             Kind::Meta { state, .. } => state.level(),
+            Kind::Control { .. } => FOUNDING_LEVEL,
         }
     }
 
@@ -158,13 +197,23 @@ impl<S: GraphStore> Machine<S> {
     ) -> Result<(usize, Batch), StoreError> {
         let applied = match &self.kind {
             Kind::Graph(machine) => machine.applied().index,
-            Kind::Meta { applied, .. } => applied.index,
+            Kind::Meta { applied, .. } | Kind::Control { applied, .. } => applied.index,
         };
         if entries.first().is_some_and(|first| first.index > applied.next()) {
             return Err(StoreError::Damaged("a state that lacks entries before those to be applied"));
         }
         match &mut self.kind {
             Kind::Graph(machine) => apply_graph(machine, &self.store, entries, tell),
+            Kind::Control { group, state, applied, digest } => {
+                for entry in &entries[entries.partition_point(|entry| entry.index <= applied.index)..] {
+                    *applied = entry.position();
+                    if LevelCommand::decode(command_of(entry)).is_ok_and(|command| state.apply(command)) {
+                        tell(entry.index, AppliedOutcome::Meta(Ok(MetaOutcome::Done)));
+                    }
+                }
+                *digest = commit_row(&self.store, *group, state.encode(), *applied)?;
+                Ok((entries.len(), Batch { digest: *digest, ..Batch::default() }))
+            }
             Kind::Meta { state, applied, digest } => {
                 let (mut batch, mut has_outcome) = (Batch::default(), false);
                 let (before, registers, level) =
@@ -179,7 +228,7 @@ impl<S: GraphStore> Machine<S> {
                         has_outcome = true;
                     }
                 }
-                *digest = commit_meta(&self.store, state, *applied)?;
+                *digest = commit_row(&self.store, GroupId::META, state.encode(), *applied)?;
                 batch.digest = *digest;
                 if *state.state() != before
                     || state.registers().version() != registers
@@ -231,7 +280,16 @@ fn apply_graph<S: GraphStore>(
             ApplyResult::Nothing => {}
         }
     })?;
-    Ok((done, Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock() }))
+    Ok((
+        done,
+        Batch {
+            verify,
+            meta: None,
+            digest: machine.digest(),
+            clock: machine.clock(),
+            is_sealed: machine.is_sealed(),
+        },
+    ))
 }
 
 fn commit_timestamp(told: &ApplyResult) -> Option<Timestamp> {

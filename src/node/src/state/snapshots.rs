@@ -327,16 +327,21 @@ pub(crate) fn write_snapshot<V: ReadView>(
     path: &Path,
 ) -> Result<(Index, u64), String> {
     let index = graph_applied(&view, group).map_err(|error| error.to_string())?;
+    Ok((index, write_frames(snapshot::export(view, group).map_err(|error| error.to_string())?, path)?))
+}
+
+/// Returns the file's length.
+pub(crate) fn write_frames<V: ReadView>(frames: snapshot::Export<V>, path: &Path) -> Result<u64, String> {
     let file = fs::patiently(|| File::create(path)).map_err(|error| error.to_string())?;
     let mut file = io::BufWriter::new(file);
     let mut bytes = 0;
-    for frame in snapshot::export(view, group).map_err(|error| error.to_string())? {
+    for frame in frames {
         let frame = frame.map_err(|error| error.to_string())?;
         file.write_all(&frame).map_err(|error| error.to_string())?;
         bytes += frame.len() as u64;
     }
     file.flush().map_err(|error| error.to_string())?;
-    Ok((index, bytes))
+    Ok(bytes)
 }
 
 fn read_at(path: &Path, offset: u64, length: u64) -> io::Result<Bytes> {

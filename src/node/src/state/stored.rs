@@ -1,10 +1,13 @@
 //! This node's replicas as the graph store holds them.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ANSWER_BYTES_MAX};
-use kotoba_consensus::placement::PartitionId;
+use kotoba_consensus::{
+    placement::{PartitionId, database::DatabaseId},
+    raft::GroupId,
+};
 use kotoba_graph::{
     self as graph, Cid, Downgrade, DowngradeError, Kind,
     history::{self, Usage, UsageScan},
@@ -33,7 +36,10 @@ const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
 
 /// Reads from a graph store. A replica may leave this node at any moment: where its rows are gone nothing is
 /// "not found", but has to be asked of another node.
-pub(crate) struct StoredReads<S>(CachingStore<S>);
+pub(crate) struct StoredReads<S> {
+    store: CachingStore<S>,
+    database: DatabaseId,
+}
 
 impl<S> fmt::Debug for StoredReads<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -44,37 +50,44 @@ impl<S> fmt::Debug for StoredReads<S> {
 impl<S: GraphStore> StoredReads<S> {
     /// Reads from the store that the applier writes to.
     pub(crate) fn new(store: CachingStore<S>) -> Self {
-        Self(store)
+        Self { store, database: DatabaseId::DEFAULT }
     }
-}
 
-impl<S: GraphStore> StoredReads<S> {
+    fn group(&self, partition: PartitionId) -> GroupId {
+        self.database.group(partition.group())
+    }
+
     /// Reads rows of one moment. Also a single row needs that: a snapshot may be installed while it is looked for.
     fn at_once<T>(
         &self,
         partition: PartitionId,
         read: impl FnOnce(&S::View) -> Result<T, StoreError>,
     ) -> Result<T, ClusterError> {
-        let view = self.0.group_view(partition.group());
-        read(&view).and_then(|found| whole(&view, partition).map(|()| found)).map_err(failed(partition))
+        let view = self.store.group_view(self.group(partition));
+        read(&view)
+            .and_then(|found| whole(&view, self.group(partition)).map(|()| found))
+            .map_err(failed(partition))
     }
 }
 
 /// Whether there is a state of the partition, all of it.
-fn whole(view: &impl ReadView, partition: PartitionId) -> Result<(), StoreError> {
-    let group = partition.group();
+fn whole(view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
     graph::applied(view, group)?.map(|_| ()).ok_or(StoreError::NoState(group.0))
 }
 
 impl<S: GraphStore> LocalReads for StoredReads<S> {
+    fn of_database(&self, database: DatabaseId) -> Arc<dyn LocalReads> {
+        Arc::new(Self { store: self.store.clone(), database })
+    }
+
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError> {
-        let entity = self.at_once(partition, |view| read::entity(view, partition.group(), *cid))?;
+        let entity = self.at_once(partition, |view| read::entity(view, self.group(partition), *cid))?;
         Ok(entity.map(LocalEntity::from))
     }
 
     fn generations(&self, partition: PartitionId, cids: &[Cid]) -> Result<Vec<u64>, ClusterError> {
         self.at_once(partition, |view| {
-            let living = |cid: &Cid| read::living_generation(view, partition.group(), *cid);
+            let living = |cid: &Cid| read::living_generation(view, self.group(partition), *cid);
             cids.iter().map(|cid| Ok(living(cid)?.map_or(0, |generation| generation.0))).collect()
         })
     }
@@ -82,22 +95,22 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     fn target_lives(&self, partition: PartitionId, targets: &[(Cid, u64)]) -> Result<Vec<u64>, ClusterError> {
         self.at_once(partition, |view| {
             let life = |&(node, number)| {
-                graph::single::target_life(view, partition.group(), node, kotoba_txn::Timestamp(number))
+                graph::single::target_life(view, self.group(partition), node, kotoba_txn::Timestamp(number))
             };
             targets.iter().map(|target| Ok(life(target)?.0)).collect()
         })
     }
 
     fn live(&self, partition: PartitionId, lives: &[(Cid, u64)]) -> Result<Vec<bool>, ClusterError> {
-        self.at_once(partition, |view| read::which_live(view, partition.group(), lives))
+        self.at_once(partition, |view| read::which_live(view, self.group(partition), lives))
     }
 
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError> {
-        self.at_once(partition, |view| read::contains(view, partition.group(), *cid))
+        self.at_once(partition, |view| read::contains(view, self.group(partition), *cid))
     }
 
     fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError> {
-        self.at_once(partition, |view| read::block(view, partition.group(), *cid))
+        self.at_once(partition, |view| read::block(view, self.group(partition), *cid))
     }
 
     fn history(
@@ -106,7 +119,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         cid: &Cid,
         skip: u64,
     ) -> Result<Option<HistoryPage<Version>>, ClusterError> {
-        let page = |view: &S::View| read::history_page(view, partition.group(), *cid, skip, READ_BYTES_MAX);
+        let page =
+            |view: &S::View| read::history_page(view, self.group(partition), *cid, skip, READ_BYTES_MAX);
         Ok(self.at_once(partition, page)?.map(|HistoryPage { versions, total }| HistoryPage {
             versions: versions.into_iter().map(Version::from).collect(),
             total,
@@ -120,7 +134,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         label: Option<&str>,
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError> {
-        let edges = |view: &S::View| read::out_edges(view, partition.group(), *node, label, page);
+        let edges = |view: &S::View| read::out_edges(view, self.group(partition), *node, label, page);
         self.at_once(partition, edges).map(local_edges)
     }
 
@@ -131,7 +145,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         label: Option<&str>,
         page: &Page,
     ) -> Result<PageOf<LocalEdge>, ClusterError> {
-        let edges = |view: &S::View| read::in_edges(view, partition.group(), *node, label, page);
+        let edges = |view: &S::View| read::in_edges(view, self.group(partition), *node, label, page);
         self.at_once(partition, edges).map(local_edges)
     }
 
@@ -144,13 +158,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     ) -> Result<LocalPage, ClusterError> {
         let after = (!resume.is_empty()).then(|| resume.to_vec());
         let page = Page { after, limit, examine: ROWS_AT_A_TIME, bytes: READ_BYTES_MAX };
-        let group = partition.group();
+        let group = self.group(partition);
         let mut marks = Default::default();
         let page = self.at_once(partition, |view| match wanted {
             ScanFilter::All => read::marked_of_kind(view, group, None, &page, &mut marks),
             ScanFilter::Kind(kind) => read::marked_of_kind(view, group, Some(*kind), &page, &mut marks),
             ScanFilter::Keys(keys) => read::by_keys(view, group, keys, &page),
-            ScanFilter::Property { name, value } => match self.0.by_index(group, name, value, &page)? {
+            ScanFilter::Property { name, value } => match self.store.by_index(group, name, value, &page)? {
                 Some(found) => Ok(found),
                 None => read::by_property(view, group, name, value, &page),
             },
@@ -169,20 +183,20 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         look: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
     ) -> Result<ReadResponse, ClusterError> {
-        self.0.look(partition.group(), look, quota).map_err(failed(partition))
+        self.store.look(self.group(partition), look, quota).map_err(failed(partition))
     }
 
     fn finds_nothing(&self, partition: PartitionId, question: &ReadOp, timestamp: Timestamp) -> bool {
-        self.0.finds_nothing(partition.group(), question, timestamp)
+        self.store.finds_nothing(self.group(partition), question, timestamp)
     }
 
     fn is_collectable(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
-        let group = partition.group();
-        history::is_collectable(&self.0.group_view(group), group, horizon).map_err(failed(partition))
+        let group = self.group(partition);
+        history::is_collectable(&self.store.group_view(group), group, horizon).map_err(failed(partition))
     }
 
     fn oldest_snapshot(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
-        self.at_once(partition, |view| history::oldest_snapshot(view, partition.group()))
+        self.at_once(partition, |view| history::oldest_snapshot(view, self.group(partition)))
     }
 
     fn find_purge(
@@ -191,8 +205,8 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         range: std::ops::Range<Timestamp>,
         after: Option<[u8; 32]>,
     ) -> Result<history::Purge, ClusterError> {
-        let group = partition.group();
-        history::Purge::find(&self.0.group_view(group), group, range, after).map_err(failed(partition))
+        let group = self.group(partition);
+        history::Purge::find(&self.store.group_view(group), group, range, after).map_err(failed(partition))
     }
 
     fn measure_history(
@@ -200,28 +214,28 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         partition: PartitionId,
         scan: &mut UsageScan,
     ) -> Result<Option<Usage>, ClusterError> {
-        scan.step(&self.0.group_view(partition.group())).map_err(failed(partition))
+        scan.step(&self.store.group_view(self.group(partition))).map_err(failed(partition))
     }
 
     fn scrub(&self, request: u64) -> Result<bool, ClusterError> {
-        Ok(self.0.scrub(request)?)
+        Ok(self.store.scrub(request)?)
     }
 
     fn may_scan_long(&self, partition: PartitionId, question: Option<&ReadOp>) -> bool {
-        self.0.may_scan_long(partition.group(), question)
+        self.store.may_scan_long(self.group(partition), question)
     }
 
     fn is_unchanged(&self, partition: PartitionId, since: Timestamp) -> bool {
         // After an error the caller reads the store, which reports it.
-        self.0.is_unchanged(partition.group(), since).unwrap_or(false)
+        self.store.is_unchanged(self.group(partition), since).unwrap_or(false)
     }
 
     fn closed(&self, partition: PartitionId, wanted: Timestamp) -> Result<Timestamp, ClusterError> {
-        self.0.closed(partition.group(), wanted).map_err(failed(partition))
+        self.store.closed(self.group(partition), wanted).map_err(failed(partition))
     }
 
     fn newest_version(&self, partition: PartitionId) -> Option<Timestamp> {
-        self.0.newest_version(partition.group())
+        self.store.newest_version(self.group(partition))
     }
 
     fn cache_rows(
@@ -230,23 +244,23 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         table: CachedTable,
         bytes_max: usize,
     ) -> Result<CacheLoad, ClusterError> {
-        self.0.cache(partition.group(), table, bytes_max).map_err(failed(partition))
+        self.store.cache(self.group(partition), table, bytes_max).map_err(failed(partition))
     }
 
     fn cached_bytes(&self, partition: PartitionId, table: CachedTable) -> Option<usize> {
-        self.0.cached_bytes(partition.group(), table)
+        self.store.cached_bytes(self.group(partition), table)
     }
 
     fn evict_rows(&self, partition: PartitionId, table: CachedTable) {
-        self.0.evict(partition.group(), table);
+        self.store.evict(self.group(partition), table);
     }
 
     fn versions_written(&self) -> u64 {
-        self.0.versions_written()
+        self.store.versions_written_in(self.database)
     }
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {
-        self.at_once(partition, |view| sample::estimate(view, partition.group(), kind, label)).ok()
+        self.at_once(partition, |view| sample::estimate(view, self.group(partition), kind, label)).ok()
     }
 
     fn holders(
@@ -254,19 +268,19 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         partition: PartitionId,
         concern: ReadScope<'_>,
     ) -> Result<BTreeSet<Holder>, ClusterError> {
-        self.0.holders(partition.group(), concern).map_err(failed(partition))
+        self.store.holders(self.group(partition), concern).map_err(failed(partition))
     }
 
     fn left_of_transactions(&self, partition: PartitionId) -> Result<Left, ClusterError> {
-        self.0.left(partition.group()).map_err(failed(partition))
+        self.store.left(self.group(partition)).map_err(failed(partition))
     }
 
     fn clock(&self, partition: PartitionId) -> Result<Timestamp, ClusterError> {
-        self.at_once(partition, |view| graph::clock_of(view, partition.group()))
+        self.at_once(partition, |view| graph::clock_of(view, self.group(partition)))
     }
 
     fn snapshot(&self, partition: PartitionId, format: BackupFormat) -> Result<Frames, ClusterError> {
-        let (group, view) = (partition.group(), self.0.group_view(partition.group()));
+        let (group, view) = (self.group(partition), self.store.group_view(self.group(partition)));
         let level = graph::level_of(&view, group).map_err(failed(partition))?.partition_format();
         let is_released =
             !matches!(format, BackupFormat::UpTo(readable) if readable >= FeatureLevel::CHANGE_ROWS);

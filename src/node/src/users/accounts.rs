@@ -2,11 +2,12 @@
 //!
 //! The register is a format byte and the admins' password hashes by name. From feature level 9 on an *extension* may follow, with the
 //! accounts whose roles are not just `admin`. Release 0.2 knows no roles and ignores trailing bytes: restored from a backup, it has
-//! only the admins.
+//! only the admins. From feature level 10 the roles in single databases may follow the extension.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_base::{InsertAll as _, limits::USER_NAME_BYTES_MAX};
+use kotoba_consensus::placement::{Register, Registers, database::DatabaseId};
 use kotoba_query::IfExists;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -25,8 +26,14 @@ pub struct Accounts(BTreeMap<String, Account>);
 pub struct Account {
     /// Of the password, with its parameters and salt.
     pub(super) hash: String,
+    /// They hold in all databases.
     pub roles: BTreeSet<Role>,
+    #[serde(skip)]
+    pub grants: Grants,
 }
+
+/// Roles in single databases. `admin` is never one.
+type Grants = BTreeSet<(DatabaseId, Role)>;
 
 /// A change of the accounts. Its password is in plain text until [`Users::prepare`](super::Users::prepare) replaces it by a hash.
 pub enum Change {
@@ -55,11 +62,23 @@ pub enum Change {
         roles: BTreeSet<Role>,
         names: Vec<String>,
     },
+    /// Grants or revokes roles in single databases.
+    Scoped {
+        is_granted: bool,
+        grants: Grants,
+        names: Vec<String>,
+    },
 }
 
 impl Account {
     fn admin(hash: String) -> Self {
-        Self { hash, roles: [Role::Admin].into() }
+        Self { hash, roles: [Role::Admin].into(), grants: Grants::new() }
+    }
+
+    /// Its highest role in a database.
+    pub fn role_in(&self, database: DatabaseId) -> Option<Role> {
+        let granted = self.grants.range((database, Role::Reader)..=(database, Role::Editor)).next_back();
+        granted.map(|(_, role)| role).max(self.roles.last()).copied()
     }
 
     fn is_admin(&self) -> bool {
@@ -83,7 +102,13 @@ impl Accounts {
                 .map(|(name, hash)| (name, Account::admin(hash)))
                 .insert_all::<BTreeMap<_, _>>();
             if !extension.is_empty() {
-                all.append(&mut postcard::from_bytes(extension).ok()?);
+                let (mut others, grants) = postcard::take_from_bytes(extension).ok()?;
+                all.append(&mut others);
+                if !grants.is_empty() {
+                    for (name, grants) in postcard::from_bytes::<Vec<(&str, Grants)>>(grants).ok()? {
+                        all.get_mut(name)?.grants = grants;
+                    }
+                }
             }
             Some(all)
         };
@@ -98,7 +123,10 @@ impl Accounts {
         let admins = admins.map(|(name, account)| (name, &account.hash)).insert_all::<BTreeMap<_, _>>();
         let extension =
             self.iter().filter(|(_, account)| account.needs_extension()).insert_all::<BTreeMap<_, _>>();
+        let grants = self.iter().map(|(name, account)| (name, &account.grants));
+        let grants = Vec::from_iter(grants.filter(|(_, grants)| !grants.is_empty()));
         match (self.0.is_empty(), extension.is_empty()) {
+            _ if !grants.is_empty() => postcard::to_allocvec(&(FORMAT, admins, extension, grants)),
             (true, _) => Ok(Vec::new()),
             (false, true) => postcard::to_allocvec(&(FORMAT, admins)),
             (false, false) => postcard::to_allocvec(&(FORMAT, admins, extension)),
@@ -111,11 +139,29 @@ impl Accounts {
         self.0.values().any(Account::needs_extension)
     }
 
+    /// Puts the accounts into the registers of a database's backup. A restored database is its cluster's default one, so the roles in
+    /// it move there. A tenant's backup has no other tenant's users.
+    pub fn save_for(mut self, database: DatabaseId, registers: &mut Registers) {
+        self.0.retain(|_, account| database.is_default() || account.role_in(database).is_some());
+        self.map_grants(|id| (id == database).then_some(DatabaseId::DEFAULT));
+        if self.encode() != registers.get(Register::Users) {
+            registers.set(Register::Users, self.encode());
+        }
+    }
+
+    /// Gives the roles in single databases other ids, or removes them.
+    pub fn map_grants(&mut self, new_id: impl Fn(DatabaseId) -> Option<DatabaseId>) {
+        for Account { grants, .. } in self.0.values_mut() {
+            *grants =
+                grants.iter().filter_map(|(database, role)| Some((new_id(*database)?, *role))).insert_all();
+        }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Account)> {
         self.0.iter().map(|(name, account)| (name.as_str(), account))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Account> {
+    pub fn get(&self, name: &str) -> Option<&Account> {
         self.0.get(name)
     }
 
@@ -130,7 +176,10 @@ impl Accounts {
                     (true, IfExists::Fail) => return Err(refused(format!("user {name} already exists"))),
                     (true, IfExists::Keep) => {}
                     (true, IfExists::Replace) | (false, _) => {
-                        next.0.insert(name.clone(), Account { hash: password.clone(), roles });
+                        next.0.insert(
+                            name.clone(),
+                            Account { hash: password.clone(), roles, grants: Grants::new() },
+                        );
                     }
                 }
             }
@@ -154,6 +203,16 @@ impl Accounts {
             Change::Grant { roles, names } => {
                 for name in names {
                     next.existing(name)?.roles.extend(roles);
+                }
+            }
+            Change::Scoped { is_granted, grants, names } => {
+                if grants.iter().any(|(_, role)| *role == Role::Admin) {
+                    return Err(refused("the role admin holds for the whole cluster: leave out ON DATABASE"));
+                }
+                for name in names {
+                    let account = next.existing(name)?;
+                    account.grants =
+                        if *is_granted { &account.grants | grants } else { &account.grants - grants };
                 }
             }
             Change::Revoke { roles, names } => {

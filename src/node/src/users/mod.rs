@@ -20,7 +20,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kotoba_consensus::placement::Register;
+use kotoba_consensus::placement::{Register, database::DatabaseId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::credentials::Credentials,
@@ -28,7 +28,7 @@ use kotoba_rpc::{
 };
 
 pub use self::{
-    accounts::{Accounts, Change, refused},
+    accounts::{Account, Accounts, Change, refused},
     audit::log_changes,
     login::Login,
 };
@@ -37,16 +37,18 @@ use self::{
     login::{Identity, Principal},
     passwords::Hasher,
 };
-use crate::handle::Shared;
+use crate::handle::{Shared, database::DatabaseState};
 
-/// The users, as one node knows them.
-#[derive(Debug)]
+/// The users, as one node knows them, with their roles in one database.
+#[derive(Clone, Debug)]
 pub struct Users {
-    shared: Arc<Shared>,
+    database: DatabaseId,
+    /// Its registers have the accounts.
+    cluster: Arc<DatabaseState>,
     /// The accounts, and the version of the registers that they were read from.
-    decoded: Mutex<(u64, Arc<Accounts>)>,
-    hasher: Hasher,
-    refusals: RefusalLog,
+    decoded: Arc<Mutex<(u64, Arc<Accounts>)>>,
+    hasher: Arc<Hasher>,
+    refusals: Arc<RefusalLog>,
 }
 
 /// The credentials of a login are no longer valid.
@@ -54,16 +56,29 @@ pub struct Users {
 struct Expired;
 
 impl Users {
-    pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, decoded: Mutex::default(), hasher: Hasher::new(), refusals: RefusalLog::default() }
+    pub fn new(shared: &Shared) -> Self {
+        let (cluster, hasher) = (Arc::clone(&shared.default_database), Arc::new(Hasher::new()));
+        Self {
+            database: DatabaseId::DEFAULT,
+            cluster,
+            decoded: Arc::default(),
+            hasher,
+            refusals: Arc::default(),
+        }
+    }
+
+    /// The same users, with their roles in another database.
+    #[must_use]
+    pub fn of_database(&self, database: DatabaseId) -> Self {
+        Self { database, ..self.clone() }
     }
 
     pub fn exist(&self) -> bool {
-        !self.shared.registers.borrow().get(Register::Users).is_empty()
+        !self.cluster.registers.borrow().get(Register::Users).is_empty()
     }
 
     pub fn accounts(&self) -> Result<Arc<Accounts>, ClusterError> {
-        let registers = self.shared.registers();
+        let registers = self.cluster.registers();
         let mut decoded = self.decoded.lock().expect("no holder of this lock panics");
         if decoded.0 < registers.version() {
             *decoded = (registers.version(), Arc::new(Accounts::decode(registers.get(Register::Users))?));
@@ -128,12 +143,17 @@ impl Users {
 
     /// Whether a login is still valid and has a role. `None`: it needs none.
     pub fn allows(&self, login: &Login, needed: Option<Role>) -> bool {
-        self.highest_role(login).is_ok_and(|role| role >= needed)
+        self.allows_in(self.database, login, needed)
+    }
+
+    /// The same in any database.
+    pub fn allows_in(&self, database: DatabaseId, login: &Login, needed: Option<Role>) -> bool {
+        self.highest_role(database, login).is_ok_and(|role| role >= needed)
     }
 
     /// Like [`Self::allows`], with an error that names the action.
     pub fn authorize(&self, login: &Login, needed: Option<Role>, action: &str) -> Result<(), ClusterError> {
-        match (self.highest_role(login), needed) {
+        match (self.highest_role(self.database, login), needed) {
             (Err(Expired), _) if login.is_anonymous() => Err(unauthenticated()),
             (Err(Expired), _) => Err(ClusterError::new(
                 ErrorCode::Unauthenticated,
@@ -152,7 +172,7 @@ impl Users {
 
     /// Waits until [`Self::allows`] is false.
     pub async fn expiry(&self, login: &Login, needed: Option<Role>) {
-        let mut changes = self.shared.registers.subscribe();
+        let mut changes = self.cluster.registers.subscribe();
         while self.allows(login, needed) {
             changes.changed().await.expect("the sender is held here");
         }
@@ -182,10 +202,10 @@ impl Users {
         self.hasher.verify(&*self.accounts()?, user, password).await
     }
 
-    fn highest_role(&self, login: &Login) -> Result<Option<Role>, Expired> {
+    fn highest_role(&self, database: DatabaseId, login: &Login) -> Result<Option<Role>, Expired> {
         let role_of = |Identity { name, hash }: &Identity, accounts: &Accounts| {
             let account = accounts.get(name).filter(|account| account.hash == *hash).ok_or(Expired)?;
-            Ok::<_, Expired>(account.roles.last().copied())
+            Ok::<_, Expired>(account.role_in(database))
         };
         let mut state = login.state();
         let accounts = match state.principal {

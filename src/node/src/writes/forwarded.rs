@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use kotoba_base::limits::TRANSACTION_BYTES_MAX;
 use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{PeerId, Refusal},
+    placement::{PartitionId, database::DatabaseId},
+    raft::{GroupId, PeerId, Refusal},
 };
 use kotoba_db_cluster_proto::v1::{ClientResponse, Forward};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -56,7 +56,9 @@ impl ForwardHandler for ForwardedWrites {
 
 impl ForwardedWrites {
     fn propose(&self, partition: PartitionId, entry: bytes::Bytes, responder: Responder) {
-        let known = partition.0 < self.routing.meta().map.partition_count;
+        // The driver refuses the groups of a database that this node has not heard of yet.
+        let known =
+            partition.0 < self.routing.meta().map.partition_count || database_group(partition).is_some();
         if !known || entry.len() > TRANSACTION_BYTES_MAX + ENVELOPE_BYTES_MAX {
             responder.answer(Err(RequestError::Refused(Refusal::Malformed)));
             return;
@@ -101,9 +103,20 @@ async fn send_answers(
     }
 }
 
+/// The group of a forward for a further database.
+fn database_group(partition: PartitionId) -> Option<GroupId> {
+    partition
+        .0
+        .checked_add(1)
+        .map(GroupId)
+        .filter(|group| !DatabaseId::of(*group).is_default() && !group.is_control())
+}
+
 /// The session is known to the node that took the write; it fills it in.
 fn response(partition: PartitionId, result: ProposalResult, routing: &Routing) -> ClientResponse {
     let session = Session { client_id: String::new(), request_id: 0, acked_below: 0 };
+    let global = database_group(partition);
+    let partition = global.and_then(|group| PartitionId::of_group(group.local())).unwrap_or(partition);
     match result {
         Ok(applied) => outcome::answer(&session, partition, &applied),
         Err(error) => {
@@ -122,7 +135,10 @@ fn response(partition: PartitionId, result: ProposalResult, routing: &Routing) -
             let mut response = outcome::failed(&session, &error);
             response.partition = partition.0;
             if not_leader {
-                response.leader_address = routing.leader_address(partition.group());
+                let own = global
+                    .and_then(|group| routing.handle.of_database(DatabaseId::of(group)))
+                    .map(Routing::new);
+                response.leader_address = own.as_ref().unwrap_or(routing).leader_address(partition.group());
             }
             response
         }

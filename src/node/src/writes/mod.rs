@@ -12,7 +12,7 @@ mod single;
 pub(crate) mod tests;
 
 pub(crate) use forwarded::ForwardedWrites;
-pub(crate) use outcome::failed;
+pub use outcome::failed;
 pub use pipeline::Pipeline;
 pub use prepare::{Session, Write};
 pub use session::{OwnSession, Turn};

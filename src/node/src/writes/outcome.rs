@@ -170,7 +170,7 @@ fn receipt_response(session: &Session, receipt: &Receipt, report: &Report) -> Cl
 }
 
 /// The answer to a write that failed.
-pub(crate) fn failed(session: &Session, error: &ClusterError) -> ClientResponse {
+pub fn failed(session: &Session, error: &ClusterError) -> ClientResponse {
     ClientResponse {
         client_id: session.client_id.clone(),
         request_id: session.request_id,

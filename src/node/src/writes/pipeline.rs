@@ -302,7 +302,7 @@ impl Pipeline {
         let (Some(partition), Some(command)) = (in_flight.partition, in_flight.command.clone()) else {
             return;
         };
-        if let Err(full) = self.router.handle.shared.check_room(partition) {
+        if let Err(full) = self.router.handle.check_room(partition) {
             return self.give_up(token, &full);
         }
         let group = partition.group();
@@ -311,7 +311,7 @@ impl Pipeline {
                 in_flight.sent_to = Some(self.router.handle.shared.peer);
                 let responder = Responder::Many(token, self.applied.0.clone());
                 let proposal = Command::Propose { group, entry: command, responder };
-                match self.router.handle.commands.try_send(proposal) {
+                match self.router.handle.try_send(proposal) {
                     Ok(()) => {}
                     Err(mpsc::error::TrySendError::Full(_)) => self.again(token, Attempt::busy()),
                     Err(mpsc::error::TrySendError::Closed(_)) => self.again(token, Attempt::stopping()),
@@ -320,7 +320,7 @@ impl Pipeline {
             Route::Peer(peer) => {
                 in_flight.sent_to = Some(peer);
                 let responder = ForwardResponder { id: token, to: self.forwarded.0.clone() };
-                self.router.peers.forward_with(peer, partition.0, command, responder);
+                self.router.forward(peer, partition, command, responder);
             }
             Route::Nobody => match self.router.routing.dead_end(group) {
                 Some(failure) => self.give_up(token, &failure),

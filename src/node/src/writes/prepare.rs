@@ -190,7 +190,7 @@ impl Router {
 
     /// The number that writes come after: the largest that this node knows of, once all members can be told.
     pub(super) fn after(&self) -> Option<Timestamp> {
-        (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.shared.known())
+        (self.handle.shared.level() >= FeatureLevel::CATALOGUE).then(|| self.handle.database.known())
     }
 
     /// The highest timestamp that a write can have before the oracle issues one above `known`.

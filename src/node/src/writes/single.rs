@@ -43,7 +43,7 @@ impl Router {
         let leads = |partition: &PartitionId| self.routing.route(partition.group(), 0) == Route::Here;
         let (write, partition, command) = match prepared {
             Prepared { write, need: Need::Nothing { partition, command } }
-                if leads(&partition) && self.handle.shared.check_room(partition).is_ok() =>
+                if leads(&partition) && self.handle.check_room(partition).is_ok() =>
             {
                 (write, partition, command)
             }
@@ -58,7 +58,7 @@ impl Router {
             entry: command.clone(),
             responder: Responder::One(to),
         };
-        let attempt = match self.handle.commands.try_send(proposal) {
+        let attempt = match self.handle.try_send(proposal) {
             Ok(()) => {
                 match timeout(self.deadline, self.answer_or_successor(partition, answer, leaders)).await {
                     Ok(result) => outcome::of_proposal(&write.session, partition, result),

@@ -3,8 +3,8 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, RwLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -27,7 +27,7 @@ use kotoba_rpc::{
     net::channels::Channels,
     types::{Version, config::NetworkTuning},
 };
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::mpsc;
 
 use super::Pipeline;
 use crate::{
@@ -51,6 +51,10 @@ struct Living {
 }
 
 impl LocalReads for Living {
+    fn of_database(&self, _: kotoba_consensus::placement::database::DatabaseId) -> Arc<dyn LocalReads> {
+        unreachable!("the tests have one database")
+    }
+
     fn entity(&self, _: PartitionId, _: &Cid) -> Result<Option<LocalEntity>, ClusterError> {
         Ok(None)
     }
@@ -158,32 +162,14 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
             (GroupId(group), Arc::new(hint))
         })
         .collect();
-    Arc::new(Shared {
-        meta: RwLock::new(Arc::new(meta)),
-        level: FeatureLevel::FIRST.number().into(),
-        reserved: 0.into(),
-        known: 0.into(),
-        timestamp_age: Default::default(),
-        anchors: RwLock::default(),
-        scrubbed: 0.into(),
-        registers: tokio::sync::watch::channel(Arc::default()).0,
-        timestamps_wanted: mpsc::unbounded_channel().0,
-        blocking_fence: Default::default(),
-        hints: RwLock::new(hints),
-        metrics: Metrics::default(),
-        log: Arc::default(),
-        events: broadcast::channel(1).0,
-        changes: watch::channel(0).0,
-        absent: std::sync::RwLock::default(),
-        append_epoch: 0.into(),
-        append_counts: std::sync::Mutex::default(),
-        disks: Default::default(),
-        disk_full: AtomicBool::new(false),
-        flushes: Default::default(),
-        health: watch::Sender::default(),
-        draining: AtomicBool::new(false),
-        peer: PeerId(1),
-    })
+    let shared = Shared::new(
+        PeerId(1),
+        kotoba_consensus::placement::MetaGroup::new(meta, FeatureLevel::FIRST),
+        Arc::default(),
+        Metrics::default(),
+    );
+    *shared.hints.write().unwrap() = hints;
+    shared
 }
 
 /// A router of a cluster of one that leads everything; `answer` is told how many proposals
@@ -197,7 +183,7 @@ fn router(
     let identity = Identity::open(dir.path(), &NodeId::from("a")).expect("the directory is new");
     let address = "127.0.0.1:1".to_owned();
     let shared = shared(&["a"]);
-    let cluster_id = shared.meta.read().expect("no holder of this lock panics").cluster_id;
+    let cluster_id = shared.meta().cluster_id;
     let (commands, mut arriving) = mpsc::channel(64);
     let proposals = Proposals::default();
     let seen = Arc::clone(&proposals);
@@ -229,7 +215,7 @@ fn router(
         commands: commands.clone(),
         metrics: Metrics::default(),
     });
-    let handle = NodeHandle { commands, shared };
+    let handle = NodeHandle::new(commands, shared);
     let routing = Arc::new(Routing::new(handle.clone()));
     let channels = Arc::new(Channels::new(None, NetworkTuning::default()));
     (Router::new(handle, routing, peers, channels, reads, deadline), proposals)
@@ -410,7 +396,7 @@ async fn nobody_waits_where_the_only_replica_is_out_of_service() {
 #[test]
 fn requests_for_a_replica_out_of_service_go_to_other_nodes() {
     let (commands, _arriving) = mpsc::channel(1);
-    let routing = Routing::new(NodeHandle { commands, shared: shared(&["a", "b", "c"]) });
+    let routing = Routing::new(NodeHandle::new(commands, shared(&["a", "b", "c"])));
     let (damaged, sound) = (GroupId(1), GroupId(2));
     assert_eq!(routing.route(damaged, 0), Route::Here);
     damage(&routing.handle, damaged);
@@ -435,7 +421,7 @@ fn numbered(known: u64, written: u64, reads: Arc<Living>) -> (Arc<Router>, Propo
         Ok(applied)
     });
     router.handle.shared.level.store(kotoba_base::level::FeatureLevel::CURRENT.number(), Ordering::Relaxed);
-    router.handle.shared.known.store(known, Ordering::Relaxed);
+    router.handle.database.known.store(known, Ordering::Relaxed);
     (router, proposals)
 }
 
@@ -457,7 +443,7 @@ async fn a_clients_number_raises_no_clock_beyond_the_oracle() {
     router.hooks.set(errands).expect("the first");
     tokio::spawn(async move {
         while let Some((_, reply)) = asked.recv().await {
-            shared.known.fetch_add(10, Ordering::Relaxed);
+            shared.default_database.known.fetch_add(10, Ordering::Relaxed);
             reply.send(Ok(())).expect("it waits");
         }
     });

@@ -37,7 +37,7 @@ impl Binder<'_> {
                 }
                 self.projection(projection, last.at, 0)
             }
-            ClauseKind::Call(call) if rest.iter().all(|clause| matches!(clause.kind, ClauseKind::Use(_))) => {
+            ClauseKind::Call(call) if rest.iter().all(|clause| matches!(clause.kind, ClauseKind::Use)) => {
                 self.standalone_call(call, last.at)
             }
             ClauseKind::Nested { query, follows_next } => {
@@ -97,16 +97,7 @@ impl Binder<'_> {
             ClauseKind::Nested { query, follows_next } => self.nested(query, *follows_next).map(drop),
             ClauseKind::Let(values) => self.define_values(values),
             ClauseKind::Filter(condition) => self.filter(condition),
-            ClauseKind::Finish => Ok(()),
-            ClauseKind::Use(name)
-                if ["neo4j", "system"].iter().any(|known| name.text.eq_ignore_ascii_case(known)) =>
-            {
-                Ok(())
-            }
-            ClauseKind::Use(name) => {
-                let message = format!("There is no database {}: the only one is neo4j", name.text);
-                Err(Error::compile("Neo.ClientError.Database.DatabaseNotFound", "", name.at, message))
-            }
+            ClauseKind::Finish | ClauseKind::Use => Ok(()),
         }
     }
 

@@ -46,7 +46,10 @@ use super::{
     procedures::Procedures,
     schema_command::SchemaCommand,
 };
-use crate::users::{Operand, Privilege, UserCommand};
+use crate::{
+    databases::DatabaseCommand,
+    users::{Operand, Privilege, UserCommand},
+};
 
 /// Running a plan inside another takes the stack of so many levels of an expression.
 const SUBQUERY_LEVELS: usize = 4;
@@ -71,6 +74,7 @@ pub(crate) struct BoundStatement {
     pub(crate) privilege: Privilege,
     /// What it does in place of a plan.
     pub(crate) user_command: Option<UserCommand<Operand>>,
+    pub(crate) database_command: Option<DatabaseCommand<Operand>>,
     /// The moment whose graph it reads.
     pub(crate) as_of: Option<Expr>,
     pub(crate) benefit: Benefit,
@@ -98,6 +102,13 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
     let width = bound.width.max(budget.width_max.get());
     // The projection has only the present.
     Ok(BoundStatement { as_of: Some(as_of), benefit: Benefit::None, width, ..bound })
+}
+
+impl BoundStatement {
+    /// Whether it changes users or databases.
+    pub(crate) fn is_command(&self) -> bool {
+        self.user_command.is_some() || self.database_command.is_some()
+    }
 }
 
 fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
@@ -144,6 +155,7 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
                 benefit: Benefit::of(&binder.plan, width),
                 privilege: privilege::of_query(&binder.plan),
                 user_command: None,
+                database_command: None,
                 as_of: None,
                 plan: binder.plan,
                 writes,
@@ -171,6 +183,13 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
                 ..BoundStatement::default()
             })
         }
+        Body::Databases(command) => Ok(BoundStatement {
+            parameters,
+            writes: true,
+            effect: Effect::Irreversible,
+            database_command: Some((**command).clone()),
+            ..BoundStatement::default()
+        }),
         Body::Users(command) => Ok(BoundStatement {
             parameters,
             writes: true,

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     csv::CsvFiles,
+    databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
     fragment::{Fragment, Scanned},
     monitor::Monitor,
     notification::NameKind,
@@ -166,6 +167,22 @@ impl<G: Graph> Graph for &mut G {
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, Failure> {
         (**self).call_procedure(procedure, arguments, after).await
+    }
+
+    async fn databases(&mut self) -> Result<Option<Vec<DatabaseInfo>>, Failure> {
+        (**self).databases().await
+    }
+
+    async fn role_grants(&mut self, user: Option<&str>) -> Result<Vec<RoleGrant>, Failure> {
+        (**self).role_grants(user).await
+    }
+
+    fn edition(&self) -> String {
+        (**self).edition()
+    }
+
+    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<(), Failure> {
+        (**self).change_databases(command).await
     }
 
     fn current_user(&self) -> Result<UserInfo, Failure> {

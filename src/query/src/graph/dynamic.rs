@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     csv::CsvFiles,
+    databases::{DatabaseInfo, RoleGrant},
     fragment::{Fragment, Scanned},
     notification::NameKind,
     numeric_id::EntityRef,
@@ -59,6 +60,7 @@ dyn_graph! {
         fn csv_files(&self) -> Option<Arc<dyn CsvFiles>>;
         fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure>;
         fn current_user(&self) -> Result<UserInfo, Failure>;
+        fn edition(&self) -> String;
         fn roles(&self) -> Vec<String>;
         fn keeps_input_snapshot(&self) -> bool;
         fn relationship_indexes(&self) -> Result<Vec<Index>, Failure>;
@@ -84,6 +86,8 @@ dyn_graph! {
         fn await_search_indexes(&mut self, indexes: &'a [SearchIndex], timeout: Duration) -> Result<bool, Failure>;
         fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure>;
         fn call_procedure(&mut self, procedure: GraphProcedure, arguments: &'a [Value], after: Option<&'a [u8]>) -> Result<Page<Vec<Value>>, Failure>;
+        fn databases(&mut self) -> Result<Option<Vec<DatabaseInfo>>, Failure>;
+        fn role_grants(&mut self, user: Option<&'a str>) -> Result<Vec<RoleGrant>, Failure>;
         fn users(&mut self) -> Result<Vec<UserInfo>, Failure>;
         fn find_nodes(&mut self, filters: &'a [NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure>;
         fn scan_relationships(&mut self, kinds: &'a [Arc<str>], after: Option<&'a [u8]>) -> Result<Page<Arc<Relationship>>, Failure>;

@@ -31,6 +31,7 @@ use super::{
     users::{UserCommand, UserInfo},
     value::{Map, Node, NodeId, Relationship, RelationshipId, Value},
 };
+use crate::databases::{DatabaseCommand, DatabaseInfo, RoleGrant};
 
 /// What a statement works on: one transaction, which sees one state of the graph and what it has changed itself.
 ///
@@ -411,6 +412,41 @@ pub trait Graph: Send {
     /// Changes users, at once and outside the transaction.
     fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Err(Failure { code: Error::SEMANTIC, message: "This graph has no users".into() }) }
+    }
+
+    /// The databases that the user may see, dropped ones included. `None`: there is only this graph.
+    #[doc(hidden)]
+    fn databases(&mut self) -> impl Future<Output = Result<Option<Vec<DatabaseInfo>>, Failure>> + Send {
+        async { Ok(None) }
+    }
+
+    /// The roles of a user, or of the current one.
+    #[doc(hidden)]
+    fn role_grants(
+        &mut self,
+        _user: Option<&str>,
+    ) -> impl Future<Output = Result<Vec<RoleGrant>, Failure>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// The edition that `dbms.components()` reports.
+    #[doc(hidden)]
+    fn edition(&self) -> String {
+        "community".into()
+    }
+
+    /// Changes databases, at once and outside the transaction.
+    #[doc(hidden)]
+    fn change_databases(
+        &mut self,
+        _command: DatabaseCommand,
+    ) -> impl Future<Output = Result<(), Failure>> + Send {
+        async {
+            Err(Failure {
+                code: Error::UNSUPPORTED_ADMINISTRATION,
+                message: "This graph is the only database".into(),
+            })
+        }
     }
 }
 

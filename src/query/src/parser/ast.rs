@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use crate::{
     CsvFormat, Direction, Value,
+    databases::DatabaseCommand,
     eval::TypeUnion,
     schema_command::SchemaCommand,
     users::{Operand, UserCommand},
@@ -36,6 +37,8 @@ pub(crate) struct Statement {
     pub(crate) mode: Mode,
     /// The point in time whose graph it reads.
     pub(crate) as_of: Option<Expression>,
+    /// What `USE` names, in lower case.
+    pub(crate) database: Option<Name>,
     pub(crate) body: Body,
     /// How deep a walk over the tree recurses.
     pub(crate) levels: usize,
@@ -58,6 +61,7 @@ pub(crate) enum Body {
     Query(Query),
     Schema(Box<SchemaCommand<Expression>>),
     Users(Box<UserCommand<Operand>>),
+    Databases(Box<DatabaseCommand<Operand>>),
 }
 
 /// Single queries that are joined by UNION.
@@ -118,7 +122,7 @@ pub(crate) enum ClauseKind {
     Filter(Expression),
     Finish,
     /// `USE name`
-    Use(Name),
+    Use,
     /// A query in braces, or beside `NEXT`. It sees all variables, and only its columns remain.
     Nested {
         query: Query,

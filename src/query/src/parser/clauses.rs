@@ -64,7 +64,7 @@ impl Cursor<'_> {
             () if self.eat_word("FOREACH") => self.foreach()?,
             () if self.eat_word("CALL") => self.call()?,
             () if self.eat_word("FINISH") => ClauseKind::Finish,
-            () if self.eat_word("USE") => ClauseKind::Use(self.name("a database")?),
+            () if self.eat_word("USE") => self.used_database().map(|()| ClauseKind::Use)?,
             () if self.eat_word("FILTER") => {
                 self.eat_word("WHERE");
                 ClauseKind::Filter(self.expression()?)

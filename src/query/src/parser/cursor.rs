@@ -42,6 +42,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
         attempts_left,
         bar_ends_labels: false,
         calls_csv_function: None,
+        database: None,
     };
     cursor.statement()
 }
@@ -58,6 +59,8 @@ pub(super) struct Cursor<'a> {
     attempts_left: usize,
     /// In `[n IN list WHERE n:A | n.name]` the bar is no part of the labels.
     pub(super) bar_ends_labels: bool,
+    /// What `USE` has named.
+    pub(super) database: Option<Name>,
     calls_csv_function: Option<bool>,
 }
 
@@ -71,9 +74,11 @@ impl Cursor<'_> {
             () if self.eat_word("PROFILE") => Mode::Profile,
             () => Mode::Run,
         };
+        self.eat_word("USE").then(|| self.used_database()).transpose()?;
         let as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
         let body = match self.schema_command()? {
             Some(command) => Body::Schema(command.into()),
+            None if let Some(command) = self.database_command()? => Body::Databases(command.into()),
             None if let Some(command) = self.user_command()? => Body::Users(command.into()),
             None if self.is_command() => Body::Query(self.commands()?),
             None => Body::Query(self.query()?),
@@ -83,6 +88,7 @@ impl Cursor<'_> {
             Ok(Statement {
                 mode,
                 as_of,
+                database: self.database.take(),
                 body,
                 levels: self.deepest / 2 + self.tallest,
                 parameters: self.parameters(),

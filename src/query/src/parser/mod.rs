@@ -7,6 +7,7 @@ pub(crate) mod ast;
 mod clauses;
 mod composition;
 mod cursor;
+mod databases;
 mod expressions;
 mod labels;
 mod lexer;
@@ -19,6 +20,5 @@ mod show;
 mod special_forms;
 mod users;
 
-pub(crate) use self::cursor::parse;
-pub(crate) use self::lexer::offset_of_name;
 pub use self::lexer::{before_password, outline};
+pub(crate) use self::{cursor::parse, lexer::offset_of_name};

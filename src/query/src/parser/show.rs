@@ -13,6 +13,9 @@ use crate::{
     transactions::{DEFAULT_COLUMNS, SHOW, TERMINATE},
 };
 
+/// The columns of `SHOW DATABASES` without `YIELD`.
+const DATABASE_COLUMNS: usize = 13;
+
 /// What `SHOW` lists, and the procedure that does.
 const LISTS: [(&[&str], &str); 9] = [
     (&["INDEXES", "INDEX"], "db.indexes"),
@@ -92,7 +95,11 @@ impl Cursor<'_> {
                 columns.push((Name { text: column.clone(), at }, Name { text: name, at }));
             }
         } else if procedure != TERMINATE || !self.is_word("WHERE") {
-            columns.extend(known.take(if procedure == SHOW { DEFAULT_COLUMNS } else { usize::MAX }));
+            columns.extend(known.take(match procedure {
+                SHOW => DEFAULT_COLUMNS,
+                "dbms.databases" => DATABASE_COLUMNS,
+                _ => usize::MAX,
+            }));
         } else {
             // It would look like a choice of what to terminate, and only filter the report.
             return Err(self.unexpected("YIELD"));
@@ -113,6 +120,13 @@ impl Cursor<'_> {
     fn command_call(&mut self) -> Result<(&'static str, Vec<Expression>), Error> {
         let (at, is_show) = (self.offset(), self.is_word("SHOW"));
         self.at += 1;
+        if self.eat_words(&["DROPPED", "DATABASES"]) {
+            return Ok(("dbms.droppedDatabases", Vec::new()));
+        }
+        if self.is_word("USER") && (1..=2).any(|ahead| self.is_any_at(ahead, &["PRIVILEGES", "PRIVILEGE"])) {
+            return self.privileges_call(at);
+        }
+        let is_default = self.is_any_at(0, &["DEFAULT", "HOME"]);
         let types = self.types_shown();
         let Some((_, procedure)) = LISTS.into_iter().find(|(words, _)| self.eat_any(words)) else {
             return Err(self.unexpected(
@@ -134,13 +148,26 @@ impl Cursor<'_> {
             (SHOW, _) if is_end && !is_show => return Err(self.unexpected("a transaction id")),
             (SHOW, _) => ExpressionKind::List(if is_end { Vec::new() } else { self.list(Self::expression)? }),
             ("dbms.databases", _) if matches!(self.peek(), Token::Parameter(_)) => self.postfix()?.kind,
-            ("dbms.databases", _) if !is_end => ExpressionKind::Literal(text(&self.name("a database")?.text)),
+            ("dbms.databases", _) if !is_end => ExpressionKind::Literal(text(&self.dotted_name()?)),
+            ("dbms.databases", _) if is_default => ExpressionKind::Literal(text("")),
             (_, Some(types)) => {
                 ExpressionKind::Literal(Value::List(Vec::from_iter(types.into_iter().map(text)).into()))
             }
             (_, None) => return Ok((procedure, Vec::new())),
         };
         Ok((if is_show { procedure } else { TERMINATE }, vec![self.node(at, argument)?]))
+    }
+
+    /// `USER [name] PRIVILEGES`.
+    fn privileges_call(&mut self, at: usize) -> Result<(&'static str, Vec<Expression>), Error> {
+        self.at += 1;
+        let user = match self.peek() {
+            _ if !self.is_any_at(1, &["PRIVILEGES", "PRIVILEGE"]) => ExpressionKind::Literal(Value::Null),
+            Token::Parameter(_) => self.postfix()?.kind,
+            _ => ExpressionKind::Literal(Value::String(self.name("a user")?.text)),
+        };
+        self.at += 1;
+        Ok(("dbms.userPrivileges", vec![self.node(at, user)?]))
     }
 
     /// The types of indexes or constraints that the words after `SHOW` leave. `None`: all.

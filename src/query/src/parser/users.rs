@@ -43,6 +43,10 @@ impl Cursor<'_> {
             () if self.is_word("DENY") => return Err(self.fixed_roles()),
             () => return Ok(None),
         };
+        self.end_of_command(command)
+    }
+
+    pub(super) fn end_of_command<T>(&mut self, command: T) -> Result<Option<T>, Error> {
         while self.eat(";") {}
         if *self.peek() == Token::End {
             Ok(Some(command))
@@ -99,7 +103,7 @@ impl Cursor<'_> {
         self.keywords(&[preposition]).map(|()| roles)
     }
 
-    fn user_or_role(&mut self) -> Result<Operand, Error> {
+    pub(super) fn user_or_role(&mut self) -> Result<Operand, Error> {
         let operand = match self.peek() {
             Token::Word(name) | Token::Quoted(name) => Operand::Literal(name.to_string()),
             Token::Parameter(name) => Operand::Parameter(name.to_string()),
@@ -119,7 +123,7 @@ impl Cursor<'_> {
         Ok(operand)
     }
 
-    fn keywords(&mut self, keywords: &[&str]) -> Result<(), Error> {
+    pub(super) fn keywords(&mut self, keywords: &[&str]) -> Result<(), Error> {
         if self.eat_words(keywords) { Ok(()) } else { Err(self.expected(&keywords.join(" "))) }
     }
 

@@ -10,6 +10,7 @@
 //! | `subgraph` | the search of `apoc.path` |
 //! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
+mod databases;
 mod graph;
 mod native;
 mod registry;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Procedures, rules, subgraph, text, texts, users};
+use super::{Procedures, databases, rules, subgraph, text, texts, users};
 use crate::{
     Analyzer, Context, EntityKind, Error, NodeFilter, Privilege, Schema, Value,
     eval::{
@@ -22,7 +22,8 @@ type Rows = Vec<Vec<Value>>;
 pub(super) enum Native {
     /// Tells something about the graph or the program.
     Report(fn(&Schema, &Context) -> Rows),
-    Databases,
+    Components,
+    Databases(databases::Listing),
     Indexes,
     Constraints,
     Users(users::Listing),
@@ -42,7 +43,8 @@ impl Native {
         match self {
             Self::TerminateTransactions => crate::Effect::Irreversible,
             Self::Report(_)
-            | Self::Databases
+            | Self::Components
+            | Self::Databases(_)
             | Self::Indexes
             | Self::Constraints
             | Self::Users(_)
@@ -61,8 +63,9 @@ impl Native {
             Self::Users(listing) => listing.privilege(),
             // The graph limits these to the transactions that the user may see.
             Self::ShowTransactions | Self::TerminateTransactions => Privilege::Read,
+            // The graph lists only what the user may see.
+            Self::Components | Self::Databases(_) => Privilege::OwnAccount,
             Self::Report(_)
-            | Self::Databases
             | Self::Indexes
             | Self::Constraints
             | Self::FindNodes
@@ -78,7 +81,8 @@ impl Native {
         let DynContext { graph, run } = session;
         match self {
             Self::Report(report) => Ok(report(&run.schema, &run.context)),
-            Self::Databases => Ok(databases(&arguments[0], &run.context)),
+            Self::Components => Ok(components(&graph.edition(), &run.context)),
+            Self::Databases(listing) => listing.rows(&arguments[0], &run.context, graph).await,
             Self::Indexes | Self::Constraints => {
                 rules::rows(matches!(self, Self::Constraints), &arguments[0], &run.schema, graph)
             }
@@ -121,28 +125,12 @@ pub(super) fn column<'a>(items: impl IntoIterator<Item = &'a Arc<str>>) -> Rows 
     items.into_iter().map(|item| vec![Value::String(Arc::clone(item))]).collect()
 }
 
-pub(super) fn components(_: &Schema, context: &Context) -> Rows {
+fn components(edition: &str, context: &Context) -> Rows {
     let (name, version) = &context.product;
     Vec::from(
         [("Neo4j Kernel", KERNEL_VERSION), (name, version)]
-            .map(|(name, version)| vec![text(name), texts([version]), text("community")]),
+            .map(|(name, version)| vec![text(name), texts([version]), text(edition)]),
     )
-}
-
-fn databases(name: &Value, context: &Context) -> Rows {
-    let (yes, none) = (|| Value::Boolean(true), || Value::List(Arc::default()));
-    let row = [
-        text(&context.database),
-        text("standard"),
-        text("read-write"),
-        yes(),
-        text("online"),
-        text("online"),
-        yes(),
-        yes(),
-    ];
-    let row = row.into_iter().chain([Value::Null, text("primary"), none(), none(), text("")]).collect();
-    Vec::from_iter((*name == Value::Null || *name == text(&context.database)).then_some(row))
 }
 
 pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {

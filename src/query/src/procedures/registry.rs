@@ -1,7 +1,7 @@
 //! The built-in procedures. Their names, arguments and columns are those that programs for Neo4j and APOC use.
 
 use super::{
-    Body, GraphProcedure, Procedure,
+    Body, GraphProcedure, Procedure, databases,
     native::{self, Native, column},
     users::Listing,
 };
@@ -316,7 +316,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "dbms.components() :: (name :: STRING, versions :: LIST<STRING>, edition :: STRING)",
         "The version of Neo4j that is followed, then this program's.",
-        Rust(Native::Report(native::components)),
+        Rust(Native::Components),
     ),
     (
         "dbms.currentUser() :: (user :: STRING, roles :: LIST<STRING>, passwordChangeRequired :: BOOLEAN, suspended :: BOOLEAN, home :: STRING)",
@@ -326,9 +326,14 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "dbms.databases(name = null :: STRING) :: (name :: STRING, type :: STRING, access :: STRING, writer :: BOOLEAN, requestedStatus :: STRING, \
          currentStatus :: STRING, default :: BOOLEAN, home :: BOOLEAN, address :: STRING, role :: STRING, aliases :: LIST<STRING>, \
-         constituents :: LIST<STRING>, statusMessage :: STRING)",
+         constituents :: LIST<STRING>, statusMessage :: STRING, id :: INTEGER, partitions :: INTEGER, nodes :: LIST<STRING>)",
         "`SHOW DATABASES`.",
-        Rust(Native::Databases),
+        Rust(Native::Databases(databases::Listing::Databases)),
+    ),
+    (
+        "dbms.droppedDatabases(name = null :: STRING) :: (name :: STRING, id :: INTEGER, keptUntil :: ANY)",
+        "`SHOW DROPPED DATABASES`.",
+        Rust(Native::Databases(databases::Listing::Dropped)),
     ),
     (
         "dbms.functions() :: (name :: STRING, category :: STRING, description :: STRING, signature :: STRING, isBuiltIn :: BOOLEAN, aggregating :: BOOLEAN)",
@@ -362,6 +367,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "dbms.transactions.terminate(ids :: LIST<ANY>) :: (transactionId :: STRING, username :: STRING, message :: STRING)",
         "`TERMINATE TRANSACTIONS`.",
         Rust(Native::TerminateTransactions),
+    ),
+    (
+        "dbms.userPrivileges(user = null :: STRING) :: (access :: STRING, action :: STRING, resource :: STRING, graph :: STRING, \
+         segment :: STRING, role :: STRING, immutable :: BOOLEAN, user :: STRING)",
+        "`SHOW USER PRIVILEGES`.",
+        Rust(Native::Databases(databases::Listing::Privileges)),
     ),
     (
         "dbms.users() :: (user :: STRING, roles :: LIST<STRING>, passwordChangeRequired :: BOOLEAN, suspended :: BOOLEAN, home :: STRING)",

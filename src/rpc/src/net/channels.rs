@@ -6,6 +6,7 @@ use std::{
 };
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
+use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_db_cluster_proto::v1::{
     cluster_service_client::ClusterServiceClient, read_service_client::ReadServiceClient,
     replication_service_client::ReplicationServiceClient,
@@ -13,7 +14,9 @@ use kotoba_db_cluster_proto::v1::{
 };
 use kotoba_error::{ClusterError, ErrorCode};
 use tokio::sync::watch;
+use tonic::transport::Channel;
 
+use super::database::DatabaseRef;
 use crate::{
     net::{
         credentials::{Caller, Signature, Signed},
@@ -34,7 +37,7 @@ pub struct Channels {
     tls: Option<Tls>,
     network: NetworkTuning,
     signature: OnceLock<Signature>,
-    pool: Mutex<Pool>,
+    pool: Arc<Mutex<Pool>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,20 +49,31 @@ struct Pool {
 
 #[derive(Debug)]
 struct PooledChannel {
-    channel: Signed,
+    channel: Channel,
     abandon: watch::Sender<bool>,
     was_used: bool,
 }
 
 impl Channels {
     pub fn new(tls: Option<Tls>, network: NetworkTuning) -> Self {
-        Self { tls, network, signature: OnceLock::new(), pool: Mutex::default() }
+        Self { tls, network, signature: OnceLock::new(), pool: Arc::default() }
+    }
+
+    /// The same connections, for calls that concern a database.
+    #[must_use]
+    pub fn of_database(&self, id: DatabaseId) -> Self {
+        let signature = self.signature.get().cloned().unwrap_or_default().with_database(&DatabaseRef::Id(id));
+        Self {
+            tls: self.tls.clone(),
+            network: self.network.clone(),
+            signature: signature.into(),
+            pool: Arc::clone(&self.pool),
+        }
     }
 
     /// Calls are those of the member with this data directory from now on.
     pub fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>) {
         self.signature.get_or_init(|| Caller::Member(directory).signature().with_secret(secret));
-        self.pool().channels.clear();
     }
 
     /// Calls to an address use this tunnel from now on, and those under way on the broken path fail. `None`: they go directly
@@ -110,6 +124,10 @@ impl Channels {
     }
 
     fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
+        Ok(Signed::new(self.pooled(address)?, self.signature.get().cloned().unwrap_or_default()))
+    }
+
+    fn pooled(&self, address: &str) -> Result<Channel, ClusterError> {
         let mut pool = self.pool();
         if let Some(pooled) = pool.channels.get_mut(address) {
             pooled.was_used = true;
@@ -124,10 +142,7 @@ impl Channels {
         }
         let (abandon, abandoned) = watch::channel(false);
         let path = Path { tunnel: pool.tunnels.get(address).cloned(), abandoned: Some(abandoned) };
-        let channel = Signed::new(
-            endpoint.over(path).connect_lazy(),
-            self.signature.get().cloned().unwrap_or_default(),
-        );
+        let channel = endpoint.over(path).connect_lazy();
         pool.channels
             .insert(address.to_owned(), PooledChannel { channel: channel.clone(), abandon, was_used: true });
         Ok(channel)

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use data_encoding::BASE64;
+use kotoba_consensus::placement::database::DatabaseId;
 use tonic::{
     Request, Status,
     metadata::AsciiMetadataValue,
@@ -10,7 +11,10 @@ use tonic::{
     transport::Channel,
 };
 
-use super::secret::{ClusterSecret, SECRET_HEADER};
+use super::{
+    database::{self, DatabaseRef},
+    secret::{ClusterSecret, SECRET_HEADER},
+};
 
 /// The header's name.
 pub const AUTHORIZATION: &str = "authorization";
@@ -69,7 +73,7 @@ impl Caller {
         };
         let mut header = AsciiMetadataValue::try_from(header).expect("base64 fits into a header");
         header.set_sensitive(true);
-        Signature { authorization: Some(header), secret: None, is_secret_required: false }
+        Signature { authorization: Some(header), ..Signature::default() }
     }
 }
 
@@ -79,12 +83,21 @@ pub struct Signature {
     authorization: Option<AsciiMetadataValue>,
     secret: Option<AsciiMetadataValue>,
     is_secret_required: bool,
+    database: Option<AsciiMetadataValue>,
 }
 
 impl Signature {
     pub fn with_secret(self, secret: Option<&ClusterSecret>) -> Self {
         let is_secret_required = secret.is_some_and(ClusterSecret::is_required);
         Self { secret: secret.map(ClusterSecret::header), is_secret_required, ..self }
+    }
+
+    /// A name that fits no header becomes one that no database has.
+    #[must_use]
+    pub fn with_database(self, database: &DatabaseRef) -> Self {
+        let header =
+            || database.to_string().try_into().unwrap_or_else(|_| AsciiMetadataValue::from_static("?"));
+        Self { database: (*database != DatabaseRef::Id(DatabaseId::DEFAULT)).then(header), ..self }
     }
 
     /// If peers must have the secret: a signature that every node with any secret refuses.
@@ -96,7 +109,11 @@ impl Signature {
 
 impl Interceptor for Signature {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        for (name, header) in [(AUTHORIZATION, &self.authorization), (SECRET_HEADER, &self.secret)] {
+        for (name, header) in [
+            (AUTHORIZATION, &self.authorization),
+            (SECRET_HEADER, &self.secret),
+            (database::HEADER, &self.database),
+        ] {
             if let Some(header) = header {
                 request.metadata_mut().insert(name, header.clone());
             }

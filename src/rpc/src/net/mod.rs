@@ -2,6 +2,7 @@
 
 pub mod channels;
 pub mod credentials;
+pub mod database;
 pub mod exposure;
 pub mod failure;
 pub mod path;

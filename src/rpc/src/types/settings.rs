@@ -6,6 +6,9 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::{Register, Registers, absence};
 use kotoba_error::{ClusterError, ErrorCode};
 
+const ALLOW_CREATE_DATABASE: &str = "allow_create_database";
+const EDITION: &str = "edition";
+const KEEP_DROPPED: &str = "keep_dropped_databases";
 const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
 const REBUILD_AFTER: &str = "rebuild_after";
 const REPLAY: &str = "replay_transactions";
@@ -15,8 +18,15 @@ const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
 
 /// The names of the settings, and their defaults.
-pub const SETTINGS: [(&str, &str); 4] =
-    [(DEFER_UNIQUENESS, "false"), (REBUILD_AFTER, "5m"), (REPLAY, "true"), (SKIP_UNCHANGED, "false")];
+pub const SETTINGS: [(&str, &str); 7] = [
+    (DEFER_UNIQUENESS, "false"),
+    (REBUILD_AFTER, "5m"),
+    (REPLAY, "true"),
+    (SKIP_UNCHANGED, "false"),
+    (ALLOW_CREATE_DATABASE, "true"),
+    (KEEP_DROPPED, "24h"),
+    (EDITION, "community"),
+];
 
 /// A node's value of a cluster setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,13 +53,9 @@ impl<T> Setting<T> {
 pub struct ClusterSettings(BTreeMap<String, String>);
 
 impl ClusterSettings {
-    /// Those in force. The levels of release f32e9b9 have no register for them, and imply its defaults.
+    /// Those in force. The levels of earlier releases have no register for them, and imply their defaults.
     pub fn at_level(level: FeatureLevel, registers: &Registers) -> Self {
-        Self::decode(if level.is_of_release_0_2() {
-            Registers::SETTINGS_OF_0_2
-        } else {
-            registers.get(Register::Settings)
-        })
+        Self::decode(Registers::implied_settings(level).unwrap_or_else(|| registers.get(Register::Settings)))
     }
 
     /// Reads the register.
@@ -74,16 +80,29 @@ impl ClusterSettings {
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), ClusterError> {
         let value = value.map(str::trim);
         let problem = match (name, value) {
-            (DEFER_UNIQUENESS | REBUILD_AFTER | REPLAY | SKIP_UNCHANGED, None) => {
+            (_, None) if SETTINGS.iter().any(|(known, _)| *known == name) => {
                 return Ok(_ = self.0.remove(name));
             }
-            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, Some(value @ ("true" | "false"))) => {
+            (
+                DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED | ALLOW_CREATE_DATABASE,
+                Some(value @ ("true" | "false")),
+            )
+            | (EDITION, Some(value @ ("community" | "enterprise"))) => {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
             (REBUILD_AFTER, Some(value)) if !value.contains('\n') && parse_rebuild_delay(value).is_ok() => {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
-            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED, _) => format!("{name} is true or false"),
+            (KEEP_DROPPED, Some(value))
+                if !value.contains('\n') && humantime::parse_duration(value).is_ok() =>
+            {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (KEEP_DROPPED, _) => format!("{name} is a time, such as '24h' or '0s'"),
+            (EDITION, _) => format!("{name} is 'community' or 'enterprise'"),
+            (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED | ALLOW_CREATE_DATABASE, _) => {
+                format!("{name} is true or false")
+            }
             (REBUILD_AFTER, _) => {
                 format!("{name} is a time of at least {:?}, such as '5m', or 'off'", absence::DELAY_MIN)
             }
@@ -110,6 +129,21 @@ impl ClusterSettings {
     /// How long a node may be missing before its replicas are rebuilt. `None`: for ever.
     pub fn rebuild_after(&self) -> Option<Duration> {
         parse_rebuild_delay(self.get(REBUILD_AFTER)).unwrap_or(Some(absence::DELAY))
+    }
+
+    /// False in an upgraded cluster, where an application could otherwise leave its data for a new, empty database.
+    pub fn allows_create_database(&self) -> bool {
+        self.get(ALLOW_CREATE_DATABASE) == "true"
+    }
+
+    /// How long a drop can be undone.
+    pub fn keep_dropped(&self) -> Duration {
+        humantime::parse_duration(self.get(KEEP_DROPPED)).unwrap_or(Duration::MAX)
+    }
+
+    /// The edition that `dbms.components()` reports.
+    pub fn edition(&self) -> &str {
+        self.get(EDITION)
     }
 
     /// Whether this cluster descends from a backup of that one.
@@ -149,13 +183,14 @@ mod tests {
         let (new, mut old) = (of(FeatureLevel::CHANGE_ROWS), of(FeatureLevel::RELEASE_0_2));
         assert_eq!((new.defers_uniqueness(), new.rebuild_after()), (false, Some(absence::DELAY)));
         assert_eq!((old.defers_uniqueness(), old.rebuild_after()), (true, None));
-        assert_eq!(old.encode(), Registers::SETTINGS_OF_0_2);
+        assert_eq!(old.encode(), Registers::implied_settings(FeatureLevel::RELEASE_0_2).unwrap());
         for (name, value) in
             [(REBUILD_AFTER, "0s"), (REBUILD_AFTER, "1s\n1s"), (DEFER_UNIQUENESS, "1"), (RESTORED_FROM, "a")]
         {
             assert!(old.set(name, Some(value)).is_err(), "{name}={value}");
         }
         SETTINGS.iter().for_each(|(name, _)| old.set(name, None).unwrap());
-        assert_eq!(old, new);
+        assert_eq!(old, of(FeatureLevel::COMMIT_IDS));
+        assert!(old.allows_create_database() && !new.allows_create_database());
     }
 }

@@ -23,7 +23,6 @@ use kotoba_node::{
     },
     writes::Session,
 };
-use kotoba_rpc::types::settings::Setting;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, secret::ClusterSecret, tls::Tls},
@@ -32,6 +31,7 @@ use kotoba_rpc::{
         ReadOptions, Receipt, ResourceLimits,
         cluster::{ClusterStatus, NodeId, NodeInfo, NodeRole, ReplicationHealth},
         config::{ClusterConfig, MembershipConfig, ReplicationConfig, TlsConfig, Tuning},
+        settings::Setting,
     },
     wire::convert,
 };
@@ -665,7 +665,7 @@ fn describe(serving: &Serving, status: &mut ClusterStatus) {
                 .map
                 .replicas_of(peer)
                 .filter_map(|(group, _)| PartitionId::of_group(group))
-                .filter(|_| !peer.is_tie_breaker());
+                .filter(|partition| !peer.is_tie_breaker() && partition.0 < meta.map.partition_count);
             NodeInfo {
                 id: member.node.clone(),
                 address,

@@ -1,6 +1,7 @@
 //! A node of a cluster inside an application.
 
 mod cluster;
+mod database;
 mod events;
 mod failures;
 mod members;
@@ -19,6 +20,7 @@ pub use kotoba_rpc::types::{
 
 pub use self::{
     cluster::{KotobaCluster, KotobaClusterBuilder},
+    database::Database,
     events::{ClusterEvents, EventsEnded},
     network::{ClusterNetwork, RaftMessage, RaftReply, wire},
     replication::{ReplicationManager, ReplicationStatus},

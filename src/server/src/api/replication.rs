@@ -6,7 +6,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_consensus::{placement::PartitionId, raft::GroupId};
+use kotoba_consensus::{
+    placement::{PartitionId, database::DatabaseId},
+    raft::GroupId,
+};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Cid, Operation, OperationDetails};
 use kotoba_rpc::{
@@ -186,7 +189,7 @@ async fn wanted_indexes(
     let meta = serving.router.routing.meta();
     let Some(peer) = meta.active_peer(node) else { return Ok(Vec::new()) };
     let mut rounds = JoinSet::new();
-    for (group, _) in meta.map.replicas_of(peer) {
+    for (group, _) in meta.map.replicas_of(peer).filter(|(group, _)| DatabaseId::of(*group).is_default()) {
         let barriers = Arc::clone(&serving.router.barriers);
         rounds.spawn(async move { (group, barriers.confirm(group, within).await) });
     }

@@ -3,19 +3,20 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use kotoba_node::users::Login;
 use kotoba_query::{
     Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor,
     Node, NodeFilter, NodeId, Page, Pool, Relationship, RelationshipId, Scanned, Schema, SchemaChange,
     SearchIndex, TemporaryFiles, Termination, TransactionInfo, Value, search::SearchView,
 };
 use kotoba_rpc::{
-    error::{ClusterError, ErrorCode},
+    error::ClusterError,
+    net::database::DatabaseRef,
     types::{Bookmark, QueryOptions, Table},
 };
 use kotoba_session as txn;
-use tokio::time::Instant;
 
-use super::cluster::KotobaCluster;
+use super::{Database, cluster::KotobaCluster};
 
 /// What a statement's `$names` stand for.
 pub type Parameters = kotoba_query::Map;
@@ -23,7 +24,7 @@ pub type Parameters = kotoba_query::Map;
 /// A transaction under way: statements that take effect together, or not at all. It sees one snapshot of the graph, with all that was
 /// acknowledged before it began, and what it has changed itself. Dropped, it has changed nothing.
 #[derive(Debug)]
-pub struct Transaction(txn::Transaction);
+pub struct Transaction(pub(super) txn::Transaction);
 
 impl Transaction {
     /// Runs a statement of Cypher.
@@ -38,7 +39,7 @@ impl Transaction {
     /// Makes all changes, or none.
     ///
     /// # Errors
-    /// [`ErrorCode::Conflict`] where another transaction was in the way: nothing has changed, and
+    /// [`ErrorCode::Conflict`](kotoba_rpc::error::ErrorCode::Conflict) where another transaction was in the way: nothing has changed, and
     /// the whole transaction can be run again. [`KotobaCluster::transaction`] does that.
     pub async fn commit(self) -> Result<(), ClusterError> {
         self.0.commit_embedded().await
@@ -222,7 +223,7 @@ impl KotobaCluster {
     /// Like [`KotobaCluster::query`]. A statement that only reads gets the snapshot that the options ask for.
     ///
     /// # Errors
-    /// Also [`ErrorCode::Unavailable`] where the node has no such snapshot, and cannot get one.
+    /// Also [`ErrorCode::Unavailable`](kotoba_rpc::error::ErrorCode::Unavailable) where the node has no such snapshot, and cannot get one.
     pub async fn query_with(
         &self,
         statement: &str,
@@ -275,22 +276,22 @@ impl KotobaCluster {
     /// Those of `body`, and where the cluster cannot begin or commit.
     pub async fn transaction<T>(
         &self,
-        mut body: impl for<'t> FnMut(&'t mut Transaction) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
+        body: impl for<'t> FnMut(&'t mut Transaction) -> BoxFuture<'t, Result<T, ClusterError>> + Send,
     ) -> Result<T, ClusterError> {
-        let transactions = self.transactions().await?;
-        let (until, mut age) = (transactions.router.deadline(), None);
-        loop {
-            let mut transaction = Transaction(transactions.begin_embedded(age).await?);
-            age = Some(transaction.0.age());
-            let done = match body(&mut transaction).await {
-                Ok(value) => transaction.commit().await.map(|()| value),
-                Err(error) => Err(error),
-            };
-            match done {
-                Err(error) if error.code() == ErrorCode::Conflict && Instant::now() < until => {}
-                done => return done,
-            }
-        }
+        Database(self.transactions().await?).transaction(body).await
+    }
+
+    /// A database of the cluster. All other methods are for `neo4j`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), or where the node does not run.
+    pub async fn database(&self, name: &str) -> Result<Database, ClusterError> {
+        self.transactions()
+            .await?
+            .databases()?
+            .open(&DatabaseRef::name(name).with_data()?, &Login::trusted())
+            .await
+            .map(Database)
     }
 
     async fn transactions(&self) -> Result<Arc<txn::TransactionManager>, ClusterError> {
@@ -320,6 +321,23 @@ mod tests {
         while node.query("SHOW TRANSACTIONS", Parameters::new()).await.unwrap().rows.len() != count {
             tokio::task::yield_now().await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_handle_stays_with_its_database_when_the_name_is_used_again() {
+        let (_directory, mut node) = start(1).await;
+        let run = async |statement| node.query(statement, Parameters::new()).await.unwrap().rows.len();
+        run("CREATE DATABASE acme").await;
+        let acme = node.database("Acme").await.unwrap();
+        acme.query("CREATE ()", Parameters::new()).await.unwrap();
+        assert_eq!([run("MATCH (n) RETURN n").await, run("USE acme MATCH (n) RETURN n").await], [0, 1]);
+        run("CREATE OR REPLACE DATABASE acme").await;
+        let refused = acme.query("CREATE ()", Parameters::new()).await.unwrap_err();
+        assert_eq!(refused.code(), kotoba_rpc::error::ErrorCode::DatabaseNotFound);
+        run("DROP DATABASE acme DESTROY DATA").await;
+        run("UNDROP DATABASE acme").await;
+        assert_eq!(acme.query("MATCH (n) RETURN n", Parameters::new()).await.unwrap().rows.len(), 1);
+        node.stop().await.unwrap();
     }
 
     #[tokio::test]

@@ -123,7 +123,7 @@ impl Serving {
         let router = &self.router;
         let (meta, failed) = (router.handle.meta(), self.failed_members());
         let seen = self.observe(&meta);
-        if !self.leads_meta() {
+        if !self.database_id().is_default() || !self.leads_meta() {
             return Vec::new();
         }
         let plan = router.handle.shared.plan(&meta, &seen.absent);

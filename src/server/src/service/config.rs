@@ -12,14 +12,20 @@ use super::Services;
 
 impl Services {
     pub(super) fn cluster_config(&self) -> Result<v1::ClusterConfig, ClusterError> {
-        Ok(config_of(&self.serving()?.router.routing))
+        let serving = self.serving()?;
+        Ok(v1::ClusterConfig {
+            cluster_id: serving.transactions.cluster_id(),
+            ..config_of(&serving.router.routing)
+        })
     }
 }
 
 /// What one is told that is a member.
 pub(super) fn joined(router: &Router) -> v1::JoinResponse {
     let routing = &router.routing;
-    let meta = MetaGroup::new(MetaState::clone(&routing.meta()), routing.level())
+    let (state, directory) = router.handle.shared.meta_and_directory();
+    let meta = MetaGroup::new(MetaState::clone(&state), routing.level())
+        .with_directory(directory)
         .with(0, (*routing.registers()).clone())
         .with_absent(router.handle.shared.absent());
     v1::JoinResponse { config: Some(config_of(routing)), meta_state: meta.encode().into() }

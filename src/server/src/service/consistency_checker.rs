@@ -14,13 +14,16 @@ use std::{
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
-    placement::{GroupDescriptor, PartitionId, ReplicaPlace},
-    raft::{Index, ReplicaId},
+    placement::{GroupDescriptor, PartitionId, ReplicaPlace, database::DatabaseId},
+    raft::{GroupId, Index, ReplicaId},
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Command as Entry;
 use kotoba_node::{
-    handle::{Command, of_request, status::GroupFault},
+    handle::{
+        Command, of_request,
+        status::{GroupFault, name_of},
+    },
     routing::Router,
     state::views::BACKGROUND,
 };
@@ -41,9 +44,9 @@ pub(crate) struct ConsistencyChecker {
     services: Services,
     /// In this time each partition has its turn.
     interval: Duration,
-    compared: BTreeMap<PartitionId, Compared>,
+    compared: BTreeMap<GroupId, Compared>,
     /// Partitions whose replicas hold different states, none of them held by a majority.
-    disputed: BTreeSet<PartitionId>,
+    disputed: BTreeSet<GroupId>,
 }
 
 /// What replicas hold at the last marker of their partition.
@@ -74,7 +77,7 @@ impl ConsistencyChecker {
             if let Some(&partition) = next
                 && let Err(error) = self.compare(partition).await
             {
-                kotoba_runtime::debug!("partition {} is not compared: {}", partition.0, error.what());
+                kotoba_runtime::debug!("{} is not compared: {}", name_of(partition), error.what());
             }
             last = next.copied();
             if let Ok(serving) = self.services.serving() {
@@ -84,8 +87,10 @@ impl ConsistencyChecker {
         }
     }
 
-    async fn compare(&mut self, partition: PartitionId) -> Result<(), ClusterError> {
-        let router = &self.services.serving()?.router;
+    async fn compare(&mut self, group: GroupId) -> Result<(), ClusterError> {
+        let (services, partition) =
+            (self.services.of_database(DatabaseId::of(group))?, PartitionId(group.local().0 - 1));
+        let router = &services.serving()?.router;
         let handle = &router.handle;
         // As long as a member may be of a version that does not know these markers the level is lower.
         if handle.shared.level() < FeatureLevel::CONTENTS {
@@ -95,7 +100,7 @@ impl ConsistencyChecker {
         let members = meta.map.group(partition.group()).filter(|members| members.is_settled());
         let Some(members) = members.filter(|members| members.places().count() > 1) else { return Ok(()) };
         let applied = handle.hint(partition.group()).map(|hint| hint.applied());
-        let known = self.compared.remove(&partition).filter(|known| applied == Some(known.marker));
+        let known = self.compared.remove(&group).filter(|known| applied == Some(known.marker));
         let mut compared = match known {
             Some(known) => known,
             None => Compared { marker: enter_marker(router, partition).await?, digests: Digests::new() },
@@ -104,12 +109,13 @@ impl ConsistencyChecker {
         comparison.ask(&mut compared.digests).await;
         let verdict = judge(&members.replicas, &compared.digests);
         if verdict != Verdict::Disputed {
-            self.disputed.remove(&partition);
-        } else if self.disputed.insert(partition) {
+            self.disputed.remove(&group);
+        } else if self.disputed.insert(group) {
             let what = format!(
-                "the replicas of partition {} hold different states at log index {}, and none is held by a majority: \
+                "the replicas of {} hold different states at log index {}, and none is held by a majority: \
                  nothing is replaced",
-                partition.0, compared.marker
+                name_of(group),
+                compared.marker
             );
             kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::StatesDiffer, what).report());
         }
@@ -118,13 +124,13 @@ impl ConsistencyChecker {
             compared.digests.retain(|replica, _| !wrong.contains(replica));
             for place in members.places().filter(|place| wrong.contains(&place.replica)) {
                 if place.peer == handle.shared.peer {
-                    self.services.check_own(partition, compared.marker).await?;
+                    services.check_own(partition, compared.marker).await?;
                 } else if let Err(error) = comparison.digest_of(place, Is::Wrong).await {
                     kotoba_runtime::warn!(replica = %place.replica, "a wrong replica is not told so: {}", error.what());
                 }
             }
         }
-        self.compared.insert(partition, compared);
+        self.compared.insert(group, compared);
         Ok(())
     }
 }
@@ -200,12 +206,12 @@ fn own_digest(router: &Router, partition: PartitionId, marker: Index) -> Result<
 }
 
 impl Services {
-    /// The partitions that this node leads, in order.
-    fn led(&self) -> Vec<PartitionId> {
+    /// The partitions of all databases that this node leads, by their global ids, in order.
+    fn led(&self) -> Vec<GroupId> {
         let Ok(serving) = self.serving() else { return Vec::new() };
         let hints = serving.router.handle.shared.hints.read().expect("no holder of this lock panics");
         let led = hints.iter().filter(|(_, hint)| hint.leads());
-        led.filter_map(|(&group, _)| PartitionId::of_group(group)).collect()
+        led.map(|(&group, _)| group).filter(|group| !group.is_control()).collect()
     }
 
     /// Another node compares this one's replica with others.

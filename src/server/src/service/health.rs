@@ -11,10 +11,10 @@ use std::{
 
 use futures_util::future::join_all;
 use kotoba_consensus::{
-    placement::{PartitionId, health::Sickness},
+    placement::{PartitionId, database::DatabaseId, health::Sickness},
     raft::{GroupId, ReadMode},
 };
-use kotoba_node::handle::status::GroupStatus;
+use kotoba_node::handle::{ReadUntil, status::GroupStatus};
 use kotoba_rpc::error::ErrorCode;
 use tokio::time::{Instant, timeout};
 use tonic::service::RoutesBuilder;
@@ -168,7 +168,28 @@ impl Checks<'_> {
         }
         // A rolling restart must not take the next node before this one can stand in for it.
         let caught_up = join_all(led.map(|status| self.catch_up(status.group))).await;
-        caught_up.contains(&false).then_some("its replicas are catching up")
+        (caught_up.contains(&false) || self.lags_in_databases().await)
+            .then_some("its replicas are catching up")
+    }
+
+    /// Whether a replica of a further database is behind its leader. A group without one hinders nothing.
+    async fn lags_in_databases(&self) -> bool {
+        let handle = &self.serving.router.handle;
+        let lags = |group: GroupId| async move {
+            let own = handle.of_database(DatabaseId::of(group))?;
+            let index =
+                timeout(LEADER_TIMEOUT, own.read(group.local(), ReadMode::Index, ReadUntil::Confirmed))
+                    .await
+                    .ok()?
+                    .ok()?;
+            timeout(LEADER_TIMEOUT, own.wait_applied(group.local(), index)).await.err()
+        };
+        let (meta, peer) = (handle.meta(), handle.shared.peer);
+        let held = meta.map.database_groups().iter().filter(|group| {
+            !peer.is_witness_of(group.group)
+                && group.replica_at(peer).is_some_and(|replica| !group.changing.contains(&replica))
+        });
+        join_all(Vec::from_iter(held.map(|group| lags(group.group)))).await.iter().any(Option::is_some)
     }
 
     /// Waits until the replica here has applied what is committed now. False where that takes too long.

@@ -12,6 +12,7 @@ use kotoba_consensus::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
         Plan, ReplicaPlace,
+        database::DatabaseId,
         gossip::{Health, MemberLiveness},
     },
     raft::{GroupId, PeerId, ReadMode, ReplicaId},
@@ -147,8 +148,20 @@ impl Services {
     ) -> Result<v1::RepairReplicaResponse, ClusterError> {
         let group = match meta_replica {
             Some(_) => GroupId::META,
+            // Between nodes, a group of a further database is named by its global id, less one.
+            None if let Some(group) =
+                self.serving()?.router.handle.meta().map.partition(PartitionId(request.partition)) =>
+            {
+                group.group
+            }
             None => self.serving()?.router.checked_partition(request.partition)?.group(),
         };
+        let database = self.serving()?.database_id();
+        if !database.is_default() {
+            let request = v1::RepairReplicaRequest { partition: database.group(group).0 - 1, ..request };
+            return Box::pin(self.of_database(DatabaseId::DEFAULT)?.do_repair_replica(request, None, hop))
+                .await;
+        }
         if let Some(peer) = self.meta_leader(hop)? {
             let repair = |mut client: ClusterClient, mut request: Request<_>| async move {
                 name_meta_replica(&mut request, meta_replica);
@@ -184,10 +197,12 @@ impl Services {
 
     /// Has a group commit an entry that says nothing.
     async fn commit_marker(&self, group: GroupId, what: &str) -> Result<(), ClusterError> {
-        match PartitionId::of_group(group) {
+        let own = self.of_database(DatabaseId::of(group))?;
+        match PartitionId::of_group(group.local()) {
+            None if group != GroupId::META => own.serving()?.transactions.commit_control_marker().await,
             Some(PartitionId(partition)) => {
                 let marker = v1::StartVerifyRequest { partition, forwarded: false };
-                self.do_start_verify(marker).await.map(drop)
+                own.do_start_verify(marker).await.map(drop)
             }
             None => self.command(MetaCommand::ReplaceReplica { group, replica: ReplicaId(0) }, what).await,
         }
@@ -197,14 +212,19 @@ impl Services {
     async fn check_damaged(&self, peer: PeerId, group: GroupId) -> Result<(), &'static str> {
         let told = self.status_at(peer).await.ok_or("its node does not answer")?;
         let meta = told.meta.as_ref().ok_or("its node is starting")?;
-        let row = match PartitionId::of_group(group) {
-            None => Some(meta),
-            Some(_) if !meta.fault.is_empty() => {
+        let own = match self.of_database(DatabaseId::of(group)).map_err(|_| "its database is purged")? {
+            _ if DatabaseId::of(group).is_default() => None,
+            services => Some(services.status_at(peer).await.ok_or("its node does not answer")?),
+        };
+        let told = own.as_ref().unwrap_or(&told);
+        let row = match PartitionId::of_group(group.local()) {
+            _ if group != GroupId::META && !meta.fault.is_empty() => {
                 return Err(
                     "its node does not follow the cluster's decisions before its replica of the meta group is \
                             replaced, which it asks for",
                 );
             }
+            None => told.meta.as_ref(),
             Some(partition) => told.partitions.iter().find(|row| row.partition == partition.0),
         };
         match row.map(|row| row.fault.as_str()) {
@@ -319,10 +339,10 @@ impl Services {
                 let (answer, needed) = (count_of(&voters, &answering), voters.len() / 2 + 1);
                 if answer < needed {
                     let what = format!(
-                        "{what}: of the {} voters that partition {} {tense} answer {answer}, its members cannot \
+                        "{what}: of the {} voters that {} {tense} answer {answer}, its members cannot \
                          change without {needed}",
                         voters.len(),
-                        partition.0
+                        name_of(group.group)
                     );
                     return Err(ClusterError::new(ErrorCode::MembersRefused, what));
                 }

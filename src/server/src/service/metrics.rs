@@ -45,6 +45,8 @@ struct Sight {
     health: HealthView,
     disk_full: bool,
     queued: (usize, usize),
+    databases: usize,
+    failed_in_databases: usize,
     log_bytes: u64,
     log_segments: u64,
     store: StoreFigures,
@@ -68,6 +70,12 @@ impl Sight {
             health: shared.health.borrow().clone(),
             disk_full: shared.disk_full.load(Relaxed),
             queued: queue.counts(),
+            databases: 1 + shared
+                .directory()
+                .iter()
+                .filter(|(_, database)| !database.epoch.is_sealed())
+                .count(),
+            failed_in_databases: router.handle.failed_in_other_databases().len(),
             log_bytes: shared.log.bytes.load(Relaxed),
             log_segments: shared.log.newest_segment.load(Relaxed) - shared.log.oldest_segment.load(Relaxed)
                 + 1,
@@ -234,6 +242,12 @@ impl Collector for Sight {
         figures.counter("store_merges", "Times that the graph store merged tables", merges)?;
         let full = "1 while there is no room on the disk, and nothing is written";
         figures.gauge("disk_full", full, u64::from(self.disk_full))?;
+        figures.gauge("databases", "Databases that are not dropped", self.databases)?;
+        figures.gauge(
+            "database_replicas_faulted",
+            "Replicas of databases other than neo4j that are out of service",
+            self.failed_in_databases,
+        )?;
         let (waiting, refused) = self.queued;
         figures.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;
         figures.gauge("queue_refused", "Writes that a partition refused and nobody has decided on", refused)

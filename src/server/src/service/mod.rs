@@ -12,6 +12,7 @@ pub mod bolt;
 pub(crate) mod config;
 mod consensus;
 pub(crate) mod consistency_checker;
+mod databases;
 mod fairness;
 mod fitness;
 pub(crate) mod health;
@@ -41,7 +42,10 @@ use std::{
 };
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
-use kotoba_consensus::{placement::NodeId, raft::GroupId};
+use kotoba_consensus::{
+    placement::{NodeId, database::DatabaseId},
+    raft::GroupId,
+};
 use kotoba_db_cluster_proto::{
     DESCRIPTORS,
     v1::{
@@ -62,25 +66,26 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors::status as refused,
 };
-use kotoba_session::TransactionManager;
+use kotoba_session::{Databases, TransactionManager};
 use tokio::{sync::Notify, time::Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::access::Access;
-pub(crate) use self::scrubber::Scrubber;
 use self::{access::Permit, members::Hop, slow::SlowStatements};
 
 /// The answers of a gRPC stream.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What a node's services need once it is in a cluster.
+/// What a node's services need for one database, once it is in a cluster.
 #[derive(Debug)]
 pub struct Serving {
     pub(crate) router: Arc<Router>,
     pub(crate) reads: Reads,
     pub(crate) verify: Arc<dyn VerifyViews>,
+    /// It delivers to the default database only.
     pub(crate) queue: Queue,
+    pub(crate) databases: Arc<Databases>,
     pub(crate) transactions: Arc<TransactionManager>,
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
@@ -96,8 +101,9 @@ impl Serving {
         own_session: Arc<OwnSession>,
         verify: Arc<dyn VerifyViews>,
         queue: Queue,
-        transactions: Arc<TransactionManager>,
+        databases: Arc<Databases>,
     ) -> Self {
+        let transactions = Arc::clone(&databases.default);
         let reads = Reads::new(Arc::clone(&router));
         let users = Arc::clone(&transactions.users);
         Self {
@@ -105,6 +111,7 @@ impl Serving {
             reads,
             verify,
             queue,
+            databases,
             transactions,
             own_session,
             users,
@@ -117,7 +124,11 @@ impl Serving {
 
 /// A node's gRPC services. Clones are the same services.
 #[derive(Clone, Debug)]
-pub struct Services(Arc<Inner>);
+pub struct Services(
+    Arc<Inner>,
+    /// The database that they serve, unless it is the default one.
+    Option<Arc<Serving>>,
+);
 
 #[derive(Debug)]
 struct Inner {
@@ -125,6 +136,7 @@ struct Inner {
     address: String,
     access: Access,
     serving: OnceLock<Serving>,
+    others: Mutex<BTreeMap<DatabaseId, Arc<Serving>>>,
     waiting_for: Mutex<Vec<String>>,
     opened: Notify,
     /// Held while the meta group decides on one that wants to be a member.
@@ -137,16 +149,20 @@ impl Services {
     /// The services of a node that has no cluster yet.
     pub(crate) fn new(node_id: NodeId, address: String, access: Access) -> Self {
         let waiting_for = Mutex::new(Vec::new());
-        Self(Arc::new(Inner {
-            node_id,
-            address,
-            access,
-            serving: OnceLock::new(),
-            waiting_for,
-            opened: Notify::new(),
-            settling: tokio::sync::Mutex::default(),
-            unhealed: Mutex::default(),
-        }))
+        Self(
+            Arc::new(Inner {
+                node_id,
+                address,
+                access,
+                serving: OnceLock::new(),
+                waiting_for,
+                opened: Notify::new(),
+                settling: tokio::sync::Mutex::default(),
+                unhealed: Mutex::default(),
+                others: Mutex::default(),
+            }),
+            None,
+        )
     }
 
     /// Says what the node waits for before it has a cluster, for people.
@@ -169,7 +185,7 @@ impl Services {
             tokio::pin!(opened);
             // Listening before looking: an opening in between is not missed.
             opened.as_mut().enable();
-            if let Some(serving) = self.0.serving.get() {
+            if let Ok(serving) = self.serving() {
                 return serving;
             }
             opened.await;
@@ -181,7 +197,7 @@ impl Services {
     /// # Errors
     /// While the node has no cluster.
     pub fn serving(&self) -> Result<&Serving, ClusterError> {
-        self.0.serving.get().ok_or_else(|| {
+        self.1.as_deref().or(self.0.serving.get()).ok_or_else(|| {
             let waiting = self.waiting_for();
             let reason = if waiting.is_empty() { "it is starting".to_owned() } else { waiting.join(", ") };
             let what = format!("node {} at {} does not serve yet: {reason}", self.0.node_id, self.0.address);
@@ -262,7 +278,7 @@ impl ClusterService for Services {
     ) -> Result<Response<v1::ClientResponse>, Status> {
         let stopwatch = self.stopwatch(Call::ExecuteOperation)?;
         let user = Permit::user_of(&request);
-        let result = self.do_execute(request.into_inner(), &user).await;
+        let result = self.of(&request).do_execute(request.into_inner(), &user).await;
         stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
         answer(result)
     }
@@ -271,10 +287,11 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::ClientRequest>>,
     ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
-        let permit = Permit::of(&request);
+        let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
-            self.do_execute_stream(request.into_inner(), permit.login.name())
-                .map(|answers| self.while_permitted(permit, answers)),
+            services
+                .do_execute_stream(request.into_inner(), permit.login.name())
+                .map(|answers| services.while_permitted(permit, answers)),
         )
     }
 
@@ -282,7 +299,10 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::GetEntityRequest>,
     ) -> Result<Response<v1::GetEntityResponse>, Status> {
-        answer(self.stopwatch(Call::GetEntity)?.stop_with(self.do_get_entity(request.into_inner()).await))
+        answer(
+            self.stopwatch(Call::GetEntity)?
+                .stop_with(self.of(&request).do_get_entity(request.into_inner()).await),
+        )
     }
 
     type GetEntityStreamStream = Answers<v1::GetEntityResponse>;
@@ -291,10 +311,11 @@ impl ClusterService for Services {
         &self,
         request: Request<Streaming<v1::GetEntityRequest>>,
     ) -> Result<Response<Self::GetEntityStreamStream>, Status> {
-        let permit = Permit::of(&request);
+        let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
-            self.do_get_entity_stream(request.into_inner())
-                .map(|answers| self.while_permitted(permit, answers)),
+            services
+                .do_get_entity_stream(request.into_inner())
+                .map(|answers| services.while_permitted(permit, answers)),
         )
     }
 
@@ -302,43 +323,52 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::GetBlockRequest>,
     ) -> Result<Response<v1::GetBlockResponse>, Status> {
-        answer(self.stopwatch(Call::GetBlock)?.stop_with(self.do_get_block(request.into_inner()).await))
+        answer(
+            self.stopwatch(Call::GetBlock)?
+                .stop_with(self.of(&request).do_get_block(request.into_inner()).await),
+        )
     }
 
     async fn neighbors(
         &self,
         request: Request<v1::NeighborsRequest>,
     ) -> Result<Response<v1::NeighborsResponse>, Status> {
-        answer(self.stopwatch(Call::Neighbors)?.stop_with(self.do_neighbors(request.into_inner()).await))
+        answer(
+            self.stopwatch(Call::Neighbors)?
+                .stop_with(self.of(&request).do_neighbors(request.into_inner()).await),
+        )
     }
 
     async fn history(
         &self,
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryResponse>, Status> {
-        answer(self.stopwatch(Call::History)?.stop_with(self.do_history(request.into_inner()).await))
+        answer(
+            self.stopwatch(Call::History)?
+                .stop_with(self.of(&request).do_history(request.into_inner()).await),
+        )
     }
 
     async fn query(&self, request: Request<v1::QueryRequest>) -> Result<Response<v1::QueryResponse>, Status> {
-        answer(self.stopwatch(Call::Query)?.stop_with(self.do_query(request.into_inner()).await))
+        answer(self.stopwatch(Call::Query)?.stop_with(self.of(&request).do_query(request.into_inner()).await))
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanResponse>, Status> {
-        answer(self.stopwatch(Call::Scan)?.stop_with(self.do_scan(request.into_inner()).await))
+        answer(self.stopwatch(Call::Scan)?.stop_with(self.of(&request).do_scan(request.into_inner()).await))
     }
 
     async fn status(
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        self.do_status(request.into_inner()).await.map_err(|error| refused(&error))
+        self.of(&request).do_status(request.into_inner()).await.map_err(|error| refused(&error))
     }
 
     async fn get_cluster_config(
         &self,
-        _request: Request<v1::GetClusterConfigRequest>,
+        request: Request<v1::GetClusterConfigRequest>,
     ) -> Result<Response<v1::ClusterConfig>, Status> {
-        answer(self.cluster_config()).map(|response| self.with_fitness(response))
+        answer(self.of(&request).cluster_config()).map(|response| self.with_fitness(response))
     }
 
     async fn join_cluster(
@@ -373,21 +403,21 @@ impl ClusterService for Services {
         request: Request<v1::RepairReplicaRequest>,
     ) -> Result<Response<v1::RepairReplicaResponse>, Status> {
         let (hop, meta_replica) = (Hop::of(request.metadata()), members::meta_replica(request.metadata()));
-        answer(self.do_repair_replica(request.into_inner(), meta_replica, hop).await)
+        answer(self.of(&request).do_repair_replica(request.into_inner(), meta_replica, hop).await)
     }
 
     async fn list_refused(
         &self,
         request: Request<v1::ListRefusedRequest>,
     ) -> Result<Response<v1::ListRefusedResponse>, Status> {
-        answer(self.do_list_refused(request.into_inner()).await)
+        answer(self.of(&request).do_list_refused(request.into_inner()).await)
     }
 
     async fn settle_refused(
         &self,
         request: Request<v1::SettleRefusedRequest>,
     ) -> Result<Response<v1::SettleRefusedResponse>, Status> {
-        answer(self.do_settle_refused(request.into_inner()).await)
+        answer(self.of(&request).do_settle_refused(request.into_inner()).await)
     }
 
     async fn list_members(
@@ -422,14 +452,14 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::StartVerifyRequest>,
     ) -> Result<Response<v1::StartVerifyResponse>, Status> {
-        answer(self.do_start_verify(request.into_inner()).await)
+        answer(self.of(&request).do_start_verify(request.into_inner()).await)
     }
 
     async fn verify_digest(
         &self,
         request: Request<v1::VerifyDigestRequest>,
     ) -> Result<Response<v1::VerifyDigestResponse>, Status> {
-        answer(self.do_verify_digest(request.into_inner()).await)
+        answer(self.of(&request).do_verify_digest(request.into_inner()).await)
     }
 
     type BackupPartitionStream = Answers<v1::BackupPart>;
@@ -438,15 +468,17 @@ impl ClusterService for Services {
         &self,
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Response<Self::BackupPartitionStream>, Status> {
-        let permit = Permit::of(&request);
-        answer(self.do_backup_partition(request).await.map(|parts| self.while_permitted(permit, parts)))
+        let (permit, services) = (Permit::of(&request), self.of(&request));
+        answer(
+            services.do_backup_partition(request).await.map(|parts| services.while_permitted(permit, parts)),
+        )
     }
 
     async fn verify_scan(
         &self,
         request: Request<v1::VerifyScanRequest>,
     ) -> Result<Response<v1::VerifyScanResponse>, Status> {
-        answer(self.do_verify_scan(request.into_inner()).await)
+        answer(self.of(&request).do_verify_scan(request.into_inner()).await)
     }
 }
 
@@ -456,14 +488,14 @@ impl ReadService for Services {
         &self,
         request: Request<v1::ConfirmRequest>,
     ) -> Result<Response<v1::ConfirmResponse>, Status> {
-        answer(self.do_confirm(request.into_inner()).await)
+        answer(self.of(&request).do_confirm(request.into_inner()).await)
     }
 
     async fn lookup(
         &self,
         request: Request<v1::LookupRequest>,
     ) -> Result<Response<v1::LookupResponse>, Status> {
-        answer(self.do_lookup(request.into_inner()).await)
+        answer(self.of(&request).do_lookup(request.into_inner()).await)
     }
 }
 
@@ -479,7 +511,7 @@ impl TransactionService for Services {
     }
 
     async fn draw(&self, request: Request<v1::DrawRequest>) -> Result<Response<v1::DrawResponse>, Status> {
-        let drawn = async { self.serving()?.transactions.answer_draw(request).await };
+        let drawn = async { self.of(&request).serving()?.transactions.answer_draw(request).await };
         drawn.await.map_err(|error| refused(&error))
     }
 
@@ -487,17 +519,19 @@ impl TransactionService for Services {
         &self,
         request: Request<v1::BeginBackupRequest>,
     ) -> Result<Response<v1::BeginBackupResponse>, Status> {
-        answer(self.do_begin_backup(request).await)
+        answer(self.of(&request).do_begin_backup(request).await)
     }
 
     async fn set_register(
         &self,
         request: Request<v1::SetRegisterRequest>,
     ) -> Result<Response<v1::SetRegisterResponse>, Status> {
-        answer(async { self.serving()?.transactions.answer_set(request.into_inner()).await }.await)
+        answer(
+            async { self.of(&request).serving()?.transactions.answer_set(request.into_inner()).await }.await,
+        )
     }
 
     async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::LookResponse>, Status> {
-        answer(async { self.serving()?.transactions.answer(request).await }.await)
+        answer(async { self.of(&request).serving()?.transactions.answer(request).await }.await)
     }
 }

@@ -61,7 +61,7 @@ impl Services {
             });
         };
         Ok(v1::GetEntityResponse {
-            number: self.serving()?.router.handle.shared.known().0,
+            number: self.serving()?.router.handle.database.known().0,
             found: true,
             entity: Some(entity_to_wire(found.value)),
             partition: found.partition.0,

@@ -84,10 +84,14 @@ impl ReplicaRepair {
     fn damaged(&self) -> Vec<(GroupId, ReplicaId)> {
         let Ok(serving) = self.services.serving() else { return Vec::new() };
         let handle = &serving.router.handle;
-        let is_damaged = |group: GroupId| {
-            handle.hint(group).is_some_and(|hint| hint.fault().is_some_and(|fault| fault.is_damage()))
-        };
         let meta = handle.meta();
+        let hints = handle.shared.hints.read().expect("no holder of this lock panics");
+        let is_damaged = |group: GroupId| {
+            hints.get(&group).is_some_and(|hint| hint.fault().is_some_and(|fault| fault.is_damage()))
+        };
+        if !hints.values().any(|hint| hint.fault().is_some()) {
+            return Vec::new();
+        }
         let living = meta.map.living_at(handle.shared.peer);
         let mut damaged: Vec<_> = living
             .filter(|(group, replica)| is_damaged(*group) && self.replaced.get(group) != Some(replica))

@@ -1,9 +1,9 @@
-//! Removes erased data from all files of this node, after each erasure. The file `erased` has the last one that is complete.
+//! Removes erased data from all files of this node, after each erasure in a database. Its file `erased` has the last one that is complete.
 
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use kotoba_node::{
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, tasks};
-use kotoba_session::TransactionManager;
+use kotoba_session::{Databases, TransactionManager};
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 
@@ -28,35 +28,28 @@ const REPORT: Duration = Duration::from_secs(30);
 /// How long a transaction may go on with a snapshot from before the erasure.
 const GRACE: Duration = Duration::from_secs(5);
 
-pub(crate) struct Scrubber {
-    pub(crate) router: Arc<Router>,
-    pub(crate) transactions: Weak<TransactionManager>,
-    pub(crate) queue: Queue,
-    pub(crate) data_dir: PathBuf,
+pub(super) struct Scrubber {
+    pub(super) transactions: Arc<TransactionManager>,
+    pub(super) queue: Queue,
+    pub(super) data_dir: PathBuf,
+    /// The store and the log serve one request at a time. This is the number of the latest, of any database.
+    pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
 }
 
 impl Scrubber {
-    /// Runs until the node stops.
-    pub(crate) async fn run(self) {
-        tokio::select! {
-            biased;
-            () = self.router.handle.commands.closed() => {}
-            _ = self.follow_erasures() => {}
-        }
-    }
-
-    async fn follow_erasures(&self) -> Option<()> {
-        let shared = &self.router.handle.shared;
-        let mut registers = shared.registers.subscribe();
+    /// Never ends.
+    pub(super) async fn run(self) {
+        let database = self.transactions.database();
+        let mut registers = database.registers.subscribe();
         loop {
             registers.mark_unchanged();
-            let erased = self.transactions.upgrade()?.retention().unwrap_or_default().erased;
-            if erased.0 <= shared.scrubbed.load(Ordering::Acquire) {
-                registers.changed().await.ok()?;
+            let erased = self.transactions.retention().unwrap_or_default().erased;
+            if erased.0 <= database.scrubbed.load(Ordering::Acquire) {
+                registers.changed().await.expect("the sender is held here");
                 continue;
             }
-            match self.scrub(erased).await {
-                Ok(()) => shared.scrubbed.store(erased.0, Ordering::Release),
+            match Box::pin(self.scrub(erased)).await {
+                Ok(()) => database.scrubbed.store(erased.0, Ordering::Release),
                 Err(error) => {
                     kotoba_runtime::warn!("erased data is still in this node's files: {}", error.what());
                     sleep(RETRY).await;
@@ -66,26 +59,30 @@ impl Scrubber {
     }
 
     async fn scrub(&self, erased: Timestamp) -> Result<(), ClusterError> {
-        if self.with_files(read_marker).await? >= Some(erased) {
+        let id = self.transactions.database().id;
+        if self.with_files(move |data_dir| read_marker(&Databases::folder(data_dir, id))).await?
+            >= Some(erased)
+        {
             return Ok(());
         }
-        let (Router { handle, reads, .. }, began) = (&*self.router, Instant::now());
+        let (Router { handle, reads, .. }, began) = (&*self.transactions.router, Instant::now());
         let stopping = |error| of_request(error, PartitionId(0));
         self.catch_up().await?;
-        let (mut reported, readers) =
-            (began, self.transactions.upgrade().map(|shell| shell.projection_readers()));
+        let (mut reported, readers) = (began, self.transactions.projection_readers());
+        let mut turn = Some(self.turn.lock().await);
+        turn.iter_mut().for_each(|request| **request += 1);
         loop {
-            let search =
-                self.transactions.upgrade().is_some_and(|shell| shell.has_search_indexes_from(erased));
+            let (tables, log) = match turn.as_deref() {
+                Some(&request) => (reads.scrub(request)?, handle.scrub_log(request).await.map_err(stopping)?),
+                None => (true, true),
+            };
+            turn.take_if(|_| tables && log);
             let parts = [
-                ("tables", reads.scrub(erased.0)?),
-                ("log", handle.scrub_log(erased.0).await.map_err(stopping)?),
-                ("queue", self.queue.scrub(erased.0).await?),
-                ("search indexes", search),
-                (
-                    "open transactions",
-                    readers.iter().all(|readers| readers.have_ended(began.elapsed() >= GRACE)),
-                ),
+                ("tables", tables),
+                ("log", log),
+                ("queue", !id.is_default() || self.queue.scrub(erased.0).await?),
+                ("search indexes", self.transactions.has_search_indexes_from(erased)),
+                ("open transactions", readers.have_ended(began.elapsed() >= GRACE)),
             ];
             let left = Vec::from_iter(parts.iter().filter(|(_, is_done)| !is_done).map(|(name, _)| *name));
             if left.is_empty() && handle.scrub_snapshots().await.map_err(stopping)? {
@@ -98,7 +95,11 @@ impl Scrubber {
             sleep(PAUSE).await;
         }
         self.with_files(move |data_dir| {
-            graph_dir::remove_damaged(data_dir).and_then(|()| write_marker(data_dir, erased))
+            let folder = Databases::folder(data_dir, id);
+            if !id.is_default() {
+                fs::create_private_dir(&folder)?;
+            }
+            graph_dir::remove_damaged(data_dir).and_then(|()| write_marker(&folder, erased))
         })
         .await?;
         kotoba_runtime::info!("removed erased data from all files in {:.1?}", began.elapsed());
@@ -107,7 +108,7 @@ impl Scrubber {
 
     /// Waits until this node's replicas have applied the erasure.
     async fn catch_up(&self) -> Result<(), ClusterError> {
-        let Router { handle, routing, .. } = &*self.router;
+        let Router { handle, routing, .. } = &*self.transactions.router;
         let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
         let held = partitions.filter(|partition| routing.is_here(partition.group()));
         let reading = held.map(|partition| async move {

@@ -8,7 +8,10 @@ use kotoba_consensus::{
     raft::{GroupId, PeerId, RoleKind},
 };
 use kotoba_db_cluster_proto::v1;
-use kotoba_node::handle::{Shared, status::GroupStatus};
+use kotoba_node::handle::{
+    Shared,
+    status::{GroupStatus, name_of},
+};
 use kotoba_rpc::{
     error::ClusterError,
     net,
@@ -100,7 +103,10 @@ impl Services {
         let is_tie_breaker = router.handle.shared.peer.is_tie_breaker();
         for group in groups {
             let partition = PartitionId::of_group(group.group);
-            let unhealed = group.fault.as_ref().and_then(|_| self.why_unhealed(group.group));
+            let unhealed = group
+                .fault
+                .as_ref()
+                .and_then(|_| self.why_unhealed(serving.database_id().group(group.group)));
             let mut status = group_status(&meta, group);
             if is_tie_breaker && partition.is_some() {
                 status.digest.clear();
@@ -123,6 +129,7 @@ impl Services {
             );
         }
         node.warnings.extend(serving.absence_warnings());
+        node.warnings.extend(database_faults(serving));
         let leader = router.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {
             cluster_id: meta.cluster_id.to_string(),
@@ -151,6 +158,16 @@ impl Services {
             sleep(READY_INTERVAL).await;
         }
     }
+}
+
+/// The status of the default database stands for the cluster, so it tells of the others' failed replicas. It names them only by id.
+fn database_faults(serving: &Serving) -> Option<String> {
+    let failed = serving.router.handle.failed_in_other_databases();
+    let first = name_of(*failed.first().filter(|_| serving.database_id().is_default())?);
+    Some(format!(
+        "{} replicas of other databases are out of service, {first} among them; next: `SHOW DATABASES YIELD id, name`, then `status --database NAME`",
+        failed.len()
+    ))
 }
 
 /// Every other member, asked at once.
@@ -201,7 +218,8 @@ fn told_of(answer: v1::StatusResponse, id: &str, cluster_id: &str) -> Option<v1:
 /// The groups that have no leader that answers, in order.
 pub(super) async fn silent_groups(serving: &Serving) -> Vec<GroupId> {
     let router = &serving.router;
-    let groups: Vec<GroupId> = router.routing.meta().map.groups.iter().map(|group| group.group).collect();
+    let groups: Vec<GroupId> =
+        router.routing.meta().map.default_groups().iter().map(|group| group.group).collect();
     let until = Instant::now() + LEADER_TIMEOUT;
     let mut rounds = JoinSet::new();
     for group in groups {

@@ -1,6 +1,6 @@
 //! Writes: one per call, or a stream of them.
 
-use std::{pin::pin, sync::Arc};
+use std::{future::ready, pin::pin, sync::Arc};
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
 use kotoba_base::limits::STREAM_IN_FLIGHT_MAX;
@@ -14,7 +14,7 @@ use kotoba_node::{
         calls::{Call, Ending},
     },
     queue::Queue,
-    writes::{Pipeline, Session},
+    writes::{Pipeline, Session, failed},
 };
 use kotoba_rpc::{error::ClusterError, wire::errors};
 use tokio::sync::mpsc;
@@ -33,10 +33,10 @@ impl Services {
         request: ClientRequest,
         user: &str,
     ) -> Result<ClientResponse, ClusterError> {
-        let Serving { router, own_session, queue, transactions, .. } = self.serving()?;
+        let serving @ Serving { router, own_session, transactions, .. } = self.serving()?;
         let _work = transactions.drain.admit()?;
         if is_eventual(&request) {
-            return Ok(Box::pin(queue.take(request, user)).await);
+            return Ok(Box::pin(serving.own_queue()?.take(request, user)).await);
         }
         if !request.client_id.is_empty() {
             return Ok(router.execute(request, user).await);
@@ -55,7 +55,7 @@ impl Services {
         user: String,
     ) -> Result<Answers<ClientResponse>, ClusterError> {
         let serving = self.serving()?;
-        let (router, queue) = (Arc::clone(&serving.router), serving.queue.clone());
+        let (router, queue) = (Arc::clone(&serving.router), serving.own_queue().cloned());
         // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
         let work = serving.transactions.drain.admit()?;
         let requests = requests.take_until(serving.transactions.drain.begun());
@@ -72,14 +72,14 @@ impl Services {
         &self,
         request: ListRefusedRequest,
     ) -> Result<ListRefusedResponse, ClusterError> {
-        Ok(ListRefusedResponse { writes: self.serving()?.queue.refused(request.from).await? })
+        Ok(ListRefusedResponse { writes: self.serving()?.own_queue()?.refused(request.from).await? })
     }
 
     pub(super) async fn do_settle_refused(
         &self,
         request: SettleRefusedRequest,
     ) -> Result<SettleRefusedResponse, ClusterError> {
-        self.serving()?.queue.decide(request.number, request.again).await?;
+        self.serving()?.own_queue()?.decide(request.number, request.again).await?;
         Ok(SettleRefusedResponse {})
     }
 }
@@ -94,7 +94,7 @@ fn is_eventual(request: &ClientRequest) -> bool {
 async fn run_stream(
     shared: Arc<Shared>,
     mut pipeline: Pipeline,
-    queue: Queue,
+    queue: Result<Queue, ClusterError>,
     user: String,
     requests: impl Stream<Item = Result<ClientRequest, Status>>,
     answers: mpsc::Sender<Result<ClientResponse, Status>>,
@@ -119,7 +119,14 @@ async fn run_stream(
                     Some(Ok(request)) if is_eventual(&request) => {
                         let stopwatch = Stopwatch::start(&shared, Call::ExecuteStream);
                         let count = |answer: &ClientResponse| stopwatch.stop(Ending::done_if(answer.success));
-                        queued.push(queue.take(request, &user).inspect(count));
+                        let taking = match &queue {
+                            Ok(queue) => queue.take(request, &user).left_future(),
+                            Err(error) => {
+                                let ClientRequest { client_id, request_id, acked_below, .. } = request;
+                                ready(failed(&Session { client_id, request_id, acked_below }, error)).right_future()
+                            }
+                        };
+                        queued.push(taking.inspect(count));
                     }
                     Some(Ok(request)) => pipeline.submit(request, &user),
                     None => open = false,

@@ -108,7 +108,12 @@ impl ClosingService {
     }
 
     pub(super) fn start(self: &Arc<Self>) {
-        kotoba_runtime::spawn(rounds::run(Arc::downgrade(self), Arc::clone(&self.wanted)));
+        let handle = &self.router.handle;
+        handle.spawn(rounds::run(
+            Arc::downgrade(self),
+            Arc::clone(&self.wanted),
+            Arc::clone(&handle.database),
+        ));
     }
 
     /// Changes the state without waking readers.

@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::{join, join_all};
 use kotoba_consensus::{placement::health::TICK, raft::ReadMode};
 use kotoba_graph::transaction::Entry;
-use kotoba_node::handle::ReadUntil;
+use kotoba_node::handle::{ReadUntil, database::DatabaseState};
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::{clock, left};
 use kotoba_txn::Timestamp;
@@ -47,9 +47,10 @@ struct Rounds {
 }
 
 /// Runs rounds, as long as the node runs.
-pub(super) async fn run(weak: Weak<ClosingService>, wanted: Arc<Notify>) {
+pub(super) async fn run(weak: Weak<ClosingService>, wanted: Arc<Notify>, database: Arc<DatabaseState>) {
     let (mut rounds, mut due) = (Rounds::default(), Instant::now() + TICK);
     loop {
+        database.active().await;
         // Either ends the pause.
         let _ = timeout(left(due), wanted.notified()).await;
         let Some(closing) = weak.upgrade() else { return };

@@ -92,7 +92,7 @@ impl Transaction {
         if writes.is_empty() {
             return Ok(());
         }
-        writes.keys().try_for_each(|partition| self.manager.router.handle.shared.check_room(*partition))?;
+        writes.keys().try_for_each(|partition| self.manager.router.handle.check_room(*partition))?;
         let can_stage = self.manager.router.can_stage();
         for (partition, writes) in writes.iter().filter(|_| !can_stage) {
             let bytes: usize = writes.iter().map(Write::size).sum();
@@ -140,7 +140,7 @@ impl Transaction {
     }
 
     fn on_committed(&self, timestamp: Timestamp) {
-        self.manager.router.handle.shared.learn_timestamp(timestamp);
+        self.manager.router.handle.database.learn_timestamp(timestamp);
         self.activity.committed.store(timestamp.0, Ordering::Relaxed);
         self.activity.contention.release();
     }

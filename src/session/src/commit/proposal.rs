@@ -153,7 +153,7 @@ impl Proposer {
         entry: bytes::Bytes,
     ) -> Option<kotoba_graph::transaction::Answer> {
         let (to, mut answers) = mpsc::unbounded_channel();
-        self.router.peers.forward_with(peer, partition.0, entry, ForwardResponder { id: 0, to });
+        self.router.forward(peer, partition, entry, ForwardResponder { id: 0, to });
         let (_, answer) = answers.recv().await?;
         let answer = answer.ok()?;
         if !answer.success {

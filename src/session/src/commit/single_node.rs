@@ -23,7 +23,7 @@ impl Transaction {
         let (router, rules, primary) = (&self.manager.router, plan.rules(), plan.primary());
         let candidate = router.is_alone().then(|| plan.single_node(router.can_stage())).flatten();
         let Some((condition, entry)) =
-            candidate.filter(|(condition, _)| condition.holds(*router.handle.shared.append_counts()))
+            candidate.filter(|(condition, _)| condition.holds(*router.handle.database.append_counts()))
         else {
             return Ok(None);
         };

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use data_encoding::BASE32_NOPAD;
 use futures_util::future::BoxFuture;
-use kotoba_consensus::{
-    placement::TimeAnchors,
-    raft::{GroupId, ReadMode},
-};
+use kotoba_consensus::{self, placement::TimeAnchors};
 use kotoba_graph::history::{FeedPosition, Unreadable};
-use kotoba_node::handle::ReadUntil;
 use kotoba_query::{DateTime, Value, Zone, excerpt, show, temporal};
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::database::{qualified_id, split_id},
+};
 use kotoba_runtime::clock;
 use kotoba_txn::Timestamp;
 use tokio::time::timeout;
@@ -66,7 +65,7 @@ impl PointInTime {
     fn parse_text(text: &str, cluster: &str) -> Result<Option<Self>, ClusterError> {
         let foreign = |kind| {
             Err(refusal(format!(
-                "the {kind} {:?} is of another cluster, or from before a restore",
+                "the {kind} {:?} is of another cluster or database, or from before a restore",
                 excerpt(text)
             )))
         };
@@ -124,8 +123,9 @@ pub fn snapshot_of(position: FeedPosition) -> Result<Timestamp, ClusterError> {
     position.is_snapshot().then_some(position.timestamp).ok_or_else(within)
 }
 
-fn short(cluster: &str) -> &str {
-    cluster.get(..CLUSTER_CHARACTERS).unwrap_or(cluster)
+fn short(cluster: &str) -> String {
+    let (cluster, database) = cluster.split_at(split_id(cluster).0.len());
+    format!("{cluster:.CLUSTER_CHARACTERS$}{database}")
 }
 
 /// A position as consumers keep it.
@@ -155,8 +155,9 @@ pub(super) const fn integer(timestamp: Timestamp) -> Value {
 }
 
 impl TransactionManager {
+    /// What bookmarks and cursors carry: see [`qualified_id`].
     pub fn cluster_id(&self) -> String {
-        self.router.handle.meta().cluster_id.to_string()
+        qualified_id(self.router.handle.shared.meta().cluster_id, self.database().id)
     }
 
     pub fn point_in_time(&self, value: &Value) -> Result<PointInTime, ClusterError> {
@@ -168,14 +169,8 @@ impl TransactionManager {
         Box::pin(async move {
             let handle = &self.router.handle;
             // Times are approximate anyway.
-            drop(
-                timeout(
-                    self.router.deadline / 4,
-                    handle.read(GroupId::META, ReadMode::Index, ReadUntil::Applied),
-                )
-                .await,
-            );
-            handle.shared.anchors()
+            drop(timeout(self.router.deadline / 4, self.read_control()).await);
+            handle.database.anchors()
         })
     }
 
@@ -213,7 +208,7 @@ impl TransactionManager {
         let Unreadable::Expired(horizon) = why else {
             return refusal(format!("timestamp {snapshot} is in the future"));
         };
-        let time = self.router.handle.shared.anchors().time_of(horizon.0);
+        let time = self.router.handle.database.anchors().time_of(horizon.0);
         let time = time.map(|micros| format!(" ({})", text_of(micros))).unwrap_or_default();
         ClusterError::new(
             ErrorCode::Expired,

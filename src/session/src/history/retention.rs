@@ -26,7 +26,7 @@ pub(crate) const ADVANCES_PER_PERIOD: u64 = 10;
 impl TransactionManager {
     /// The policy as of the last timestamp that this node has allocated, or a later one.
     pub fn retention(&self) -> Result<Retention, ClusterError> {
-        decode(self.router.handle.shared.registers().get(Register::Retention))
+        decode(self.router.handle.database.registers().get(Register::Retention))
     }
 
     /// `change` also gets an issued timestamp, and is called again after a concurrent change.
@@ -76,7 +76,7 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
         {
             advanced = Instant::now();
             let advancing = manager.change_retention(|retention, now| {
-                retention.advance(now, &manager.router.handle.shared.anchors());
+                retention.advance(now, &manager.router.handle.database.anchors());
                 Ok(())
             });
             if let Some(Err(error)) = unless_stopped(&manager, advancing).await {
@@ -114,8 +114,10 @@ pub(super) async fn tick(
     weak: &Weak<TransactionManager>,
     has_work: fn(&Retention) -> bool,
 ) -> Option<(Arc<TransactionManager>, Retention)> {
-    let mut registers = weak.upgrade()?.router.handle.shared.registers.subscribe();
+    let database = Arc::clone(weak.upgrade()?.database());
+    let mut registers = database.registers.subscribe();
     loop {
+        database.active().await;
         let retention = decode(registers.borrow_and_update().get(Register::Retention));
         if let Some(retention) = retention.ok().filter(has_work) {
             sleep(TICK).await;
@@ -126,13 +128,16 @@ pub(super) async fn tick(
 }
 
 /// A stopped node must not be kept alive by retries.
-pub(super) async fn unless_stopped<T>(
+pub(crate) fn unless_stopped<T>(
     manager: &TransactionManager,
     work: impl Future<Output = T>,
-) -> Option<T> {
-    tokio::select! {
-        biased;
-        () = manager.router.handle.commands.closed() => None,
-        done = Box::pin(work) => Some(done),
-    }
+) -> impl Future<Output = Option<T>> {
+    // In a box: the tasks of idle databases stay small.
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = manager.router.handle.commands.closed() => None,
+            done = work => Some(done),
+        }
+    })
 }

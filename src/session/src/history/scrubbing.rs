@@ -66,12 +66,12 @@ impl TransactionManager {
         let reader = |(_, activity): (u64, Arc<Activity>)| {
             activity.projections().into_iter().map(move |(_, version)| (Arc::downgrade(&activity), version))
         };
-        ProjectionReaders(self.registry.all().flat_map(reader).collect())
+        ProjectionReaders(self.activities().flat_map(reader).collect())
     }
 
     /// The last erasure that this node has removed from its files.
     pub fn scrubbed(&self) -> Timestamp {
-        Timestamp(self.router.handle.shared.scrubbed.load(Ordering::Acquire))
+        Timestamp(self.router.handle.database.scrubbed.load(Ordering::Acquire))
     }
 
     async fn scrubbed_at(&self, peer: PeerId) -> Option<Timestamp> {

@@ -12,6 +12,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::PartitionId, raft::GroupId};
 use kotoba_graph::transaction::Entry;
 use kotoba_isolation::recovery;
+use kotoba_node::handle::database::DatabaseState;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Attempt, Holder, LockResolver, Record, Timestamp};
 use tokio::{
@@ -41,9 +42,10 @@ struct Cleanup {
 }
 
 /// Scans the partitions that this node leads, as long as it runs.
-pub(crate) async fn run(resolver: Weak<IntentResolver>) {
+pub(crate) async fn run(resolver: Weak<IntentResolver>, database: Arc<DatabaseState>) {
     let mut cleanups = BTreeMap::<(PartitionId, Leftover), Cleanup>::new();
     loop {
+        database.active().await;
         sleep(SCAN_INTERVAL).await;
         let Some(resolver) = resolver.upgrade() else { return };
         if resolver.router.handle.shared.level() < FeatureLevel::TRANSACTIONS {
@@ -64,6 +66,7 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>) {
                 }));
             }
             cleanups.insert(key, cleanup);
+            database.touch();
             if mutant!(M285) {
                 break;
             }

@@ -24,7 +24,7 @@ use kotoba_isolation::{
     projection::{ProjectionSink, ProjectionSnapshot, RoundAdmission},
     reader::{Blocks, PartitionRead, View, partition_of},
 };
-use kotoba_node::handle::fence::FenceCommand;
+use kotoba_node::handle::{database::Phase, fence::FenceCommand};
 use kotoba_query::{IndexKey, NodeId, Projection, ProjectionBytes};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -94,7 +94,9 @@ struct Builder {
 pub(super) async fn run(manager: Weak<TransactionManager>, mut demand: watch::Receiver<Demand>) {
     let (mut builder, mut written) = (Builder::default(), 0);
     loop {
-        let is_watching = builder.latest.is_some() && demand.borrow().is_recent();
+        let is_watching = builder.latest.is_some()
+            && demand.borrow().is_recent()
+            && manager.upgrade().is_some_and(|manager| manager.database().phase() == Phase::Active);
         let asked = match is_watching || builder.retained.has_old_versions() {
             true => timeout(REFRESH, demand.changed()).await.ok(),
             false => Some(demand.changed().await),
@@ -166,7 +168,7 @@ impl Builder {
                 kotoba_runtime::warn!(
                     "the graph does not fit in the projection's {} MiB, so statements read the store; next: raise \
                      --projection-memory",
-                    manager.budget.projection_bytes >> 20
+                    manager.projection.room() >> 20
                 );
                 self.discard(manager);
                 self.overflows += 1;
@@ -178,10 +180,16 @@ impl Builder {
             (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
             pause.is_some()
         });
-        let metrics = &manager.router.handle.shared.metrics.projection;
-        let bytes = self.feed.as_ref().map_or_else(ProjectionBytes::default, |feed| feed.sink.editor.bytes());
-        metrics.set_bytes([bytes.topology, bytes.columns, bytes.indexes, self.retained.charge(manager)]);
+        let retained = self.retained.charge(manager);
+        self.charge(manager, Some(retained));
         pause
+    }
+
+    fn charge(&self, manager: &TransactionManager, retained: Option<usize>) {
+        let bytes = self.feed.as_ref().map_or_else(ProjectionBytes::default, |feed| feed.sink.editor.bytes());
+        manager.projection.charge(|usage| {
+            usage.parts = [bytes.topology, bytes.columns, bytes.indexes, retained.unwrap_or(usage.parts[3])];
+        });
     }
 
     /// The readers that wait come first: a fence takes a timestamp and a round of its own.
@@ -211,7 +219,9 @@ impl Builder {
         timestamp: Timestamp,
         fence: Option<StandingFence>,
     ) -> Result<(), Interruption> {
-        if manager.projection.status.borrow().veto.is_some() {
+        if manager.projection.status.borrow().veto.is_some()
+            || manager.projection.is_evicted.swap(false, Relaxed)
+        {
             return Err(Interruption::Vetoed);
         }
         let feed =
@@ -324,7 +334,7 @@ impl Builder {
         // A deleted node may take many edges with it.
         let is_large = found().count() > bound!(ENTITIES_IN_PLACE, 2)
             || found().any(|found| found.deleted && found.edge.is_none());
-        let bytes_max = manager.budget.projection_bytes;
+        let bytes_max = manager.projection.room();
         let apply = move |feed: &mut ProjectionRefresher<ProjectionSink>| {
             feed.sink.allocated_ids.extend(batch.allocated_ids);
             for (request, response) in batch.responses {
@@ -338,7 +348,11 @@ impl Builder {
             let bytes_max = bytes_max.saturating_sub(feed.bytes());
             if feed.sink.editor.shrink_to(bytes_max) { Ok(()) } else { Err(Interruption::TooLarge) }
         };
-        self.with_feed(manager, is_large, apply).await?
+        self.with_feed(manager, is_large, apply).await??;
+        if is_large {
+            self.charge(manager, None);
+        }
+        Ok(())
     }
 
     async fn add_indexes(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
@@ -358,7 +372,7 @@ impl Builder {
     }
 
     async fn build_declared_indexes(&mut self, manager: &TransactionManager) -> Result<bool, ClusterError> {
-        let version = manager.router.handle.shared.registers().version();
+        let version = manager.router.handle.database.registers().version();
         if self.catalogue.replace(version) == Some(version) {
             return Ok(false);
         }
@@ -372,7 +386,7 @@ impl Builder {
         manager: &TransactionManager,
         mut keys: Vec<IndexKey>,
     ) -> Result<bool, ClusterError> {
-        let bytes_max = manager.budget.projection_bytes.saturating_sub(self.feed().bytes());
+        let bytes_max = manager.projection.room().saturating_sub(self.feed().bytes());
         keys.retain(|key| self.feed().sink.editor.can_add_index(key, bytes_max));
         if keys.is_empty() {
             return Ok(false);

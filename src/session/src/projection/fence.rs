@@ -61,7 +61,7 @@ impl ProjectionService {
             return None;
         }
         // The latest state covers every bookmark that was issued. Only the oracle can refuse another.
-        let reserved = Timestamp(self.router.handle.shared.reserved.load(Relaxed));
+        let reserved = Timestamp(self.router.handle.database.reserved.load(Relaxed));
         if after > Some(reserved) {
             return None;
         }
@@ -170,7 +170,7 @@ pub(super) async fn lift_fences(service: Weak<ProjectionService>, mut blocking: 
             };
             if let Some(index) = barrier.filter(|index| *index > fence) {
                 // A stopping node has no write left.
-                let _ = handle.send(Command::Fence(FenceCommand::Lift(index))).await;
+                let _ = handle.send(Command::Fence(handle.database.id, FenceCommand::Lift(index))).await;
                 break;
             }
             drop(service);

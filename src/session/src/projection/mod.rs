@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `builder` | the task that builds and advances it |
 //! | `fence` | spares that while nothing is written |
+//! | `memory` | shares the budget among databases |
 //! | `policy` | decides whether the node keeps one |
 //! | `retained` | bounds the memory that old snapshots keep alive |
 //!
@@ -11,6 +12,7 @@
 
 mod builder;
 mod fence;
+mod memory;
 mod policy;
 mod retained;
 
@@ -35,8 +37,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-pub(crate) use self::fence::FenceCheck;
 use self::fence::StandingFence;
+pub(crate) use self::{fence::FenceCheck, memory::ProjectionMemory};
 use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
 use crate::{single_flight::SingleFlight, supervision::budget::Budget, timestamp::client::TimestampClient};
 
@@ -62,6 +64,9 @@ pub(crate) struct ProjectionService {
     router: Arc<Router>,
     timestamps: Arc<TimestampClient>,
     budget: Budget,
+    memory: Arc<ProjectionMemory>,
+    /// Another database needs the memory.
+    is_evicted: AtomicBool,
     status: watch::Sender<Status>,
     demand: watch::Sender<Demand>,
     /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
@@ -112,11 +117,18 @@ impl Demand {
 }
 
 impl ProjectionService {
-    pub(super) fn new(router: Arc<Router>, timestamps: Arc<TimestampClient>, budget: Budget) -> Self {
+    pub(super) fn new(
+        router: Arc<Router>,
+        timestamps: Arc<TimestampClient>,
+        budget: Budget,
+        memory: Arc<ProjectionMemory>,
+    ) -> Self {
         Self {
             router,
             timestamps,
             budget,
+            memory,
+            is_evicted: AtomicBool::new(false),
             status: watch::Sender::default(),
             demand: watch::Sender::default(),
             open: Mutex::default(),
@@ -127,11 +139,11 @@ impl ProjectionService {
 
     /// Starts the builder, which does nothing until a statement wants the projection.
     pub(super) fn start(transactions: &Arc<TransactionManager>) {
-        let demand = transactions.projection.demand.subscribe();
-        kotoba_runtime::spawn(builder::run(Arc::downgrade(transactions), demand));
-        kotoba_runtime::spawn(policy::run(Arc::downgrade(&transactions.projection)));
-        let blocking = transactions.router.handle.shared.blocking_fence.subscribe();
-        kotoba_runtime::spawn(fence::lift_fences(Arc::downgrade(&transactions.projection), blocking));
+        let (handle, demand) = (&transactions.router.handle, transactions.projection.demand.subscribe());
+        handle.spawn(builder::run(Arc::downgrade(transactions), demand));
+        handle.spawn(policy::run(Arc::downgrade(&transactions.projection)));
+        let blocking = handle.database.blocking_fence.subscribe();
+        handle.spawn(fence::lift_fences(Arc::downgrade(&transactions.projection), blocking));
     }
 
     fn set_veto(&self, veto: Option<NoProjection>) {

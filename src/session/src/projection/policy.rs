@@ -3,7 +3,10 @@
 //! A node with replicas of all partitions applies every write anyway. For any other, a projection is work that does not shrink as the
 //! cluster grows, so [`FullCopy`] decides.
 
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_rpc::types::{FullCopy, resources::NoProjection};
@@ -74,7 +77,9 @@ pub(super) async fn run(service: Weak<ProjectionService>) {
             _ => kotoba_base::unknown_variant(),
         };
         service.set_veto(veto);
+        let database = Arc::clone(&service.router.handle.database);
         drop(service);
+        database.active().await;
         sleep(Duration::from_secs(1)).await;
     }
 }
@@ -95,7 +100,9 @@ impl ProjectionService {
     fn partitions_held(&self) -> u64 {
         let (meta, peer) = (self.router.handle.meta(), self.router.peer());
         meta.map
-            .partitions()
+            .default_groups()
+            .iter()
+            .skip(1)
             .filter(|group| !peer.is_tie_breaker() && group.replica_at(peer).is_some())
             .count() as u64
     }

@@ -55,7 +55,7 @@ impl Retained {
         ));
         if memory.hold(bytes).is_err() && bytes > manager.budget.query_bytes / 8 {
             let oldest = self.versions[0].number;
-            let readers = manager.registry.all().filter(|(_, reader)| !reader.revoke_projection(oldest));
+            let readers = manager.activities().filter(|(_, reader)| !reader.revoke_projection(oldest));
             readers.for_each(|(_, reader)| _ = reader.terminate(Abort::SnapshotTooOld));
         }
         bytes

@@ -26,6 +26,10 @@ pub(crate) enum RemoteRequest {
     Terminate(Vec<u64>),
     /// Returns an optional [`LockStatus`](kotoba_txn::LockStatus). Earlier versions refuse it too.
     Lock(LockRequest),
+    /// Returns the optional bytes of the control group's state, from feature level 10.
+    Control,
+    /// Like `List`, with the name of each one's database, from feature level 10.
+    ListWithDatabases,
 }
 
 impl TransactionManager {
@@ -41,7 +45,13 @@ impl TransactionManager {
                 let manager = Arc::clone(self);
                 self.job(Box::pin(async move { Ok(encoded(&manager.apply_here(apply).await?)) })).await?
             }
-            RemoteRequest::List => Ok(encoded(&self.registry.list())),
+            RemoteRequest::List => {
+                Ok(encoded(&Vec::from_iter(self.registry.list().into_iter().map(|(listing, _)| listing))))
+            }
+            RemoteRequest::ListWithDatabases => Ok(encoded(&self.registry.list())),
+            RemoteRequest::Control => {
+                Ok(encoded(&self.read_own_control().await.then(|| self.database().control().encode())))
+            }
             RemoteRequest::Terminate(ids) => Ok(encoded(&self.registry.terminate(&ids))),
             RemoteRequest::Lock(request) => Ok(encoded(&self.locks.serve(request).await)),
         }

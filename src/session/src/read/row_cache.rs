@@ -7,6 +7,7 @@ use std::{
 
 use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::watch::{CacheLoad, CachedTable};
+use kotoba_node::handle::database::{DatabaseState, Phase};
 use kotoba_rpc::types::resources::NoProjection;
 use tokio::time::sleep;
 
@@ -48,13 +49,16 @@ impl Planner {
 }
 
 /// Keeps the cache filled, as long as the node runs.
-pub(crate) async fn run(weak: Weak<TransactionManager>) {
+pub(crate) async fn run(weak: Weak<TransactionManager>, database: Arc<DatabaseState>) {
     let mut planner = Planner::default();
     loop {
         let Some(manager) = weak.upgrade() else { return };
-        let has_loaded = manager.adjust_row_cache(&mut planner).await;
+        let is_active = database.phase() == Phase::Active;
+        let has_loaded = manager.adjust_row_cache(&mut planner, is_active).await;
         drop(manager);
-        if !has_loaded {
+        if !is_active {
+            database.active().await;
+        } else if !has_loaded {
             sleep(INTERVAL).await;
         }
     }
@@ -62,11 +66,11 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
 
 impl TransactionManager {
     /// Evicts what does not fit, and loads one table. Returns whether it has.
-    async fn adjust_row_cache(&self, planner: &mut Planner) -> bool {
+    async fn adjust_row_cache(&self, planner: &mut Planner, is_active: bool) -> bool {
         let (reads, candidates) = (&self.router.reads, self.cache_candidates());
         let budget = match self.why_no_projection() {
-            Some(NoProjection::Never | NoProjection::WriteRate | NoProjection::TooLarge) => {
-                self.budget.projection_bytes
+            Some(NoProjection::Never | NoProjection::WriteRate | NoProjection::TooLarge) if is_active => {
+                self.projection.room()
             }
             _ => 0,
         };
@@ -79,7 +83,7 @@ impl TransactionManager {
                 (None, false) => {}
             }
         }
-        self.router.handle.shared.metrics.projection.set_row_cache_bytes(used);
+        self.projection.charge(|usage| usage.row_cache = used);
         for Candidate { partition, table, .. } in missing {
             let (reads, room) = (Arc::clone(reads), budget - used);
             let loading = self.step(true, move || reads.cache_rows(partition, table, room));

@@ -382,7 +382,7 @@ impl ReadService {
                 }
             };
             indexes.push(match index {
-                Some(Ok(index)) => Ok(index),
+                Some(Ok(index)) => handle.check_seal(partition.group()).map(|()| index),
                 // Another node may be able to serve the read.
                 None | Some(Err(RequestError::NotHere | RequestError::Faulted(_))) => {
                     Err(ClusterError::NoLeader)
@@ -637,9 +637,8 @@ pub(crate) fn read_answer(answer: &v1::LookAnswer) -> Answer {
 
 #[cfg(test)]
 mod tests {
-    use kotoba_txn::Attempt;
-
     use kotoba_graph::mvcc::Until;
+    use kotoba_txn::Attempt;
 
     use super::*;
 

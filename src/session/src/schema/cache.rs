@@ -4,13 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use kotoba_consensus::placement::Register;
 use kotoba_isolation::constraints::{Constraints, catalogue::Catalogue};
-use kotoba_node::handle::Shared;
+use kotoba_node::handle::database::DatabaseState;
 use kotoba_query::{EntityKind, Index};
 use kotoba_rpc::error::ClusterError;
 
 #[derive(Debug)]
 pub(crate) struct SchemaCache {
-    shared: Arc<Shared>,
+    database: Arc<DatabaseState>,
     latest: Mutex<Option<Arc<DecodedSchema>>>,
 }
 
@@ -25,18 +25,18 @@ pub(crate) struct DecodedSchema {
 }
 
 impl SchemaCache {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, latest: Mutex::default() }
+    pub(crate) fn new(database: Arc<DatabaseState>) -> Self {
+        Self { database, latest: Mutex::default() }
     }
 
     /// The catalogue as of the last timestamp that this node has allocated, or a later one.
     pub(crate) fn catalogue(&self) -> Result<Catalogue, ClusterError> {
-        Catalogue::decode(self.shared.registers().get(Register::Catalogue))
+        Catalogue::decode(self.database.registers().get(Register::Catalogue))
     }
 
     /// The same, decoded once for each version.
     pub(crate) fn current(&self) -> Result<Arc<DecodedSchema>, ClusterError> {
-        let version = self.shared.registers().version();
+        let version = self.database.registers().version();
         if let Some(schema) = self.latest().as_ref().filter(|schema| schema.version == version) {
             return Ok(Arc::clone(schema));
         }

@@ -21,7 +21,7 @@ use kotoba_isolation::{
     },
     errors::failure,
 };
-use kotoba_node::probe::Step;
+use kotoba_node::{handle::database::DatabaseState, probe::Step};
 use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, WriteScope};
@@ -37,9 +37,10 @@ const AT_ONCE: usize = 64;
 const INTENT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Resumes stalled schema changes, as long as the node runs.
-pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
+pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<DatabaseState>) {
     let mut before = None;
     loop {
+        database.active().await;
         sleep(STALL_TIMEOUT).await;
         let Some(transactions) = transactions.upgrade() else { return };
         let now = transactions.schema.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
@@ -51,11 +52,11 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>) {
         if let Some(catalogue) = &now
             && now == before
             && is_responsible(catalogue)
-            && let Err(error) = change::resume(&SchemaDriver(&transactions), catalogue).await
+            && let Err(error) = Box::pin(change::resume(&SchemaDriver(&transactions), catalogue)).await
         {
             kotoba_runtime::warn!("a change of constraints was not completed: {}", error.what());
         }
-        before = now;
+        before = now.inspect(|_| database.touch());
     }
 }
 

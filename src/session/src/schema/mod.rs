@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `cache` | the catalogue as this node knows it |
 //! | `catalogue` | creates and drops indexes and constraints |
+//! | `control` | the control group's state, also on a node without a replica of it |
 //! | `registers` | compare-and-set in the meta group |
 
 pub(crate) mod cache;
 pub(crate) mod catalogue;
+pub(crate) mod control;
 pub(crate) mod registers;

@@ -1,6 +1,6 @@
-//! Reading and changing the meta group's [`Registers`] from any node.
+//! Reading and changing a control group's [`Registers`] from any node.
 //!
-//! Every node follows the meta group, and `Shared::registers` has what it knows. Each timestamp comes with the latest registers.
+//! `DatabaseState::registers` has what a node knows. Each timestamp comes with the latest registers.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl RegisterClient {
             let until = self.router.deadline();
             self.router.await_level(FeatureLevel::CATALOGUE, until).await?;
             self.timestamps.allocate_timestamp(until).await?;
-            Ok(self.router.handle.shared.registers())
+            Ok(self.router.handle.database.registers())
         })
     }
 
@@ -94,12 +94,22 @@ impl RegisterClient {
 
     /// Proposes a change until the registers show its outcome.
     async fn is_made(&self, change: &RegisterChange) -> Result<bool, ClusterError> {
-        let request = v1::SetRegisterRequest { change: LevelCommand::Set(change.clone()).encode().into() };
+        let outcome = || async { self.latest_registers().await.ok()?.has(change) };
+        self.propose_until(&LevelCommand::Set(change.clone()), outcome).await
+    }
+
+    /// Proposes a compare-and-set until `outcome` knows whether it was made.
+    pub(crate) async fn propose_until<F: Future<Output = Option<bool>>>(
+        &self,
+        command: &LevelCommand,
+        outcome: impl Fn() -> F,
+    ) -> Result<bool, ClusterError> {
+        let request = v1::SetRegisterRequest { change: command.encode().into() };
         let (until, mut attempt) = (self.router.deadline(), 0);
         while !left(until).is_zero() {
             // The response may be lost, and says less than the registers do.
             let _ = timeout(ANSWER, self.propose_change(request.clone(), attempt)).await;
-            if let Some(is_made) = self.latest_registers().await.ok().and_then(|now| now.has(change)) {
+            if let Some(is_made) = outcome().await {
                 return Ok(is_made);
             }
             attempt += 1;
@@ -130,6 +140,7 @@ impl RegisterClient {
         Box::pin(async move {
             match LevelCommand::decode(&request.change) {
                 Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
+                Ok(LevelCommand::Directory(_)) if request.change.len() <= OPERATION_BYTES_MAX => {}
                 _ => return Err(errors::malformed("a change of a register cannot be read")),
             }
             let applied = self.router.handle.propose(GroupId::META, request.change).await;

@@ -72,18 +72,13 @@ struct Status {
 }
 
 impl SearchService {
-    pub(super) fn new(pool: &Pool) -> Self {
-        Self {
-            indexes: Mutex::default(),
-            added: Arc::default(),
-            pool: pool.child(),
-            built_after: AtomicU64::new(0),
-        }
+    pub(super) fn new(pool: Pool) -> Self {
+        Self { indexes: Mutex::default(), added: Arc::default(), pool, built_after: AtomicU64::new(0) }
     }
 
     /// Without a directory, indexes live in memory.
     pub(super) fn start(transactions: &Arc<TransactionManager>, directory: Option<IndexDirectory>) {
-        kotoba_runtime::spawn(supervisor::run(Arc::downgrade(transactions), directory));
+        transactions.router.handle.spawn(supervisor::run(Arc::downgrade(transactions), directory));
     }
 
     fn indexes(&self) -> MutexGuard<'_, BTreeMap<IndexId, Arc<LocalIndex>>> {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use kotoba_base::InsertAll as _;
+use kotoba_node::handle::database::Phase;
 use kotoba_query::SearchIndex;
 use kotoba_rpc::error::ClusterError;
 use kotoba_search::{self as search, IndexDirectory};
@@ -29,7 +30,7 @@ struct Supervisor {
 pub(super) async fn run(manager: Weak<TransactionManager>, directory: Option<IndexDirectory>) {
     let Some((mut registers, added, commands)) = manager.upgrade().map(|manager| {
         let handle = &manager.router.handle;
-        (handle.shared.registers.subscribe(), Arc::clone(&manager.search.added), handle.commands.clone())
+        (handle.database.registers.subscribe(), Arc::clone(&manager.search.added), handle.commands.clone())
     }) else {
         return;
     };
@@ -37,14 +38,17 @@ pub(super) async fn run(manager: Weak<TransactionManager>, directory: Option<Ind
     let mut supervisor = Supervisor { directory, indexers: BTreeMap::new(), has_orphans };
     let supervising = async {
         while let Some(manager) = manager.upgrade() {
+            let database = Arc::clone(manager.database());
+            let is_active = database.phase() == Phase::Active;
             // An error means that the catalogue cannot be read now, which statements report.
-            let is_done = supervisor.reconcile(&manager).await.unwrap_or(false);
+            let is_done = Box::pin(supervisor.reconcile(&manager, is_active)).await.unwrap_or(false);
             drop(manager);
             let woken = async {
                 tokio::select! {
                     biased;
                     _ = registers.changed() => {}
                     () = added.notified() => {}
+                    () = database.until(|phase| (phase == Phase::Active) != is_active) => {}
                 }
             };
             if is_done { woken.await } else { drop(timeout(RETRY, woken).await) }
@@ -59,11 +63,20 @@ pub(super) async fn run(manager: Weak<TransactionManager>, directory: Option<Ind
 
 impl Supervisor {
     /// Returns whether nothing is left to do until the catalogue changes.
-    async fn reconcile(&mut self, manager: &Arc<TransactionManager>) -> Result<bool, ClusterError> {
+    async fn reconcile(
+        &mut self,
+        manager: &Arc<TransactionManager>,
+        is_active: bool,
+    ) -> Result<bool, ClusterError> {
         let erased = manager.retention()?.erased;
-        // A tie-breaker holds no data, so its searches scan.
-        let defined =
-            if manager.router.peer().is_tie_breaker() { BTreeMap::new() } else { definitions(manager)? };
+        // The files of closed indexes are outdated by an erasure too.
+        self.has_orphans |= !manager.database().id.is_default() && !manager.has_search_indexes_from(erased);
+        // A tie-breaker holds no data, so its searches scan. An idle database closes its indexes, and keeps their files.
+        let defined = if manager.router.peer().is_tie_breaker() || !is_active {
+            BTreeMap::new()
+        } else {
+            definitions(manager)?
+        };
         let dropped =
             Vec::from_iter(manager.search.indexes().extract_if(.., |id, _| !defined.contains_key(id)));
         for (id, local) in dropped {
@@ -89,6 +102,12 @@ impl Supervisor {
             if is_wanted && !self.indexers.contains_key(&id) {
                 let local = Arc::clone(manager.search.indexes().entry(id).or_default());
                 let directory = self.directory.as_ref().map(|directory| directory.join(name_of(id)));
+                if let Some(indexes) = self.directory.as_ref().filter(|_| !manager.database().id.is_default())
+                {
+                    let folder = IndexDirectory { path: indexes.path.with_file_name(""), ..*indexes };
+                    // The indexer reports a failure.
+                    _ = manager.step(true, move || folder.create()).await;
+                }
                 let (stop, stopped) = oneshot::channel();
                 let indexer = indexer::run(Arc::downgrade(manager), index, local, directory, stopped);
                 self.indexers.insert(id, (stop, kotoba_runtime::spawn(indexer)));

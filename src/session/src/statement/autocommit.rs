@@ -35,12 +35,35 @@ impl TransactionManager {
     pub(crate) async fn run_on(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
-        terms: BeginOptions,
+        mut terms: BeginOptions,
         text: &str,
         parameters: Map,
     ) -> Result<(Rows, Freshness), Error> {
         let waiting = reserve_parameters(activity, &parameters)?;
-        let (statement, plan_memory) = self.prepare(activity, text)?;
+        let (mut statement, plan_memory) = self.parse(activity, text)?;
+        let other = match self.target(&statement) == &*self.database().name {
+            true => None,
+            false => Some(Box::pin(self.switch(activity, &mut terms, &mut statement, text)).await?),
+        };
+        let running = other.as_ref().unwrap_or(self).run_parsed(
+            activity,
+            terms,
+            statement,
+            parameters,
+            [waiting, plan_memory],
+        );
+        running.await.map(|(rows, freshness)| (rows, self.own_freshness(activity, freshness)))
+    }
+
+    async fn run_parsed(
+        self: &Arc<Self>,
+        activity: &Arc<Activity>,
+        terms: BeginOptions,
+        statement: Arc<Statement>,
+        parameters: Map,
+        [waiting, plan_memory]: [Option<Share>; 2],
+    ) -> Result<(Rows, Freshness), Error> {
+        self.authorize(activity, &statement)?;
         terms.allow(&statement)?;
         if statement.erases() {
             let buffer = Box::pin(self.run_erasing(activity, terms, &statement, parameters)).await?;
@@ -199,6 +222,7 @@ pub(crate) fn context(activity: &Activity) -> Result<Context, Error> {
         memory_bytes_max: activity.statement_bytes_max,
         element_id: |digest| Cid::from_digest(*digest).to_string(),
         parse_element_id: |text| text.parse::<Cid>().ok().map(|cid| *cid.digest()),
+        database: activity.database().name.to_string(),
         ..Context::default()
     })
 }

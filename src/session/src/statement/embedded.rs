@@ -28,7 +28,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     autocommit::{context, to_cluster_error},
+    options::BeginOptions,
     results::{Buffer, Rows},
+    use_clause::second_database,
 };
 use crate::{
     Transaction, TransactionManager,
@@ -90,6 +92,7 @@ impl TransactionManager {
         Box::pin(async move {
             self.drain.admit()?;
             let activity = self.activity(&self.application, None, Map::new());
+            activity.status().map_err(|failure| to_cluster_error(failure.into()))?;
             // The application can read whole entities without a statement.
             activity.reads_all_properties();
             let mut transaction = self.begin_again(&activity, age).await?;
@@ -179,7 +182,12 @@ impl Transaction {
         let activity = Arc::clone(&self.activity);
         let result = {
             let running = pin!(async {
-                let (statement, _plan_memory) = self.manager.prepare(&activity, text)?;
+                let (statement, _plan_memory) = self.manager.parse(&activity, text)?;
+                if self.manager.target(&statement) != &*self.manager.database().name {
+                    return Err(second_database().into());
+                }
+                self.manager.authorize(&activity, &statement)?;
+                BeginOptions::default().allow(&statement)?;
                 self.begin_statement(&statement).await?;
                 let context = context(&activity)?;
                 if let Some(buffer) = self.run_contended(&statement, &parameters, &context).await? {

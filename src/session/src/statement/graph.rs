@@ -13,7 +13,9 @@ use kotoba_query::{
     Counted, CsvFiles, EntityKind, EntityRef, Error, Expansion, Failure, Fragment, Graph, GraphProcedure,
     Hop, Index, IndexKey, Map, Monitor, NameKind, Node, NodeFilter, NodeId, Page, Pool, PreciseGraph,
     Projection, Read, Relationship, RelationshipId, Scanned, Schema, SchemaChange, SearchIndex,
-    TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value, search::SearchView,
+    TemporaryFiles, Termination, TransactionInfo, Unread, UserCommand, UserInfo, Value,
+    databases::{DatabaseCommand, DatabaseInfo, RoleGrant},
+    search::SearchView,
 };
 use kotoba_rpc::{
     error::{ErrorCode, UNKNOWN_OUTCOME},
@@ -382,6 +384,26 @@ impl Graph for Transaction {
 
     async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
         Box::pin(self.manager.list_users(&self.activity.client.login)).await.map_err(failure)
+    }
+
+    async fn databases(&mut self) -> Result<Option<Vec<DatabaseInfo>>, Failure> {
+        Ok(Some(self.manager.databases().map_err(failure)?.list(&self.activity.client.login).await))
+    }
+
+    async fn role_grants(&mut self, user: Option<&str>) -> Result<Vec<RoleGrant>, Failure> {
+        self.manager
+            .databases()
+            .and_then(|all| all.role_grants(&self.activity.client.login, user))
+            .map_err(failure)
+    }
+
+    fn edition(&self) -> String {
+        self.manager.settings().edition().to_owned()
+    }
+
+    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<(), Failure> {
+        let databases = self.manager.databases().map_err(failure)?;
+        self.change_catalogue(Box::pin(databases.run_command(&self.activity.client.login, command))).await
     }
 
     async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {

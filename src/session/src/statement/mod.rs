@@ -24,3 +24,4 @@ pub mod results;
 pub mod session;
 #[cfg(not(madsim))]
 pub mod spill;
+mod use_clause;

@@ -58,11 +58,11 @@ impl BeginOptions {
 
     /// Refuses a statement that may not run.
     pub(crate) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
-        let is_refused = match statement.changes_users() || statement.is_read_only() && statement.terminates()
-        {
-            true => !self.is_administrative,
-            false => !statement.is_read_only(),
-        };
+        let is_refused =
+            match statement.is_administration() || statement.is_read_only() && statement.terminates() {
+                true => !self.is_administrative,
+                false => !statement.is_read_only(),
+            };
         if self.as_of.is_some() && is_refused {
             let message =
                 "The statement writes, and its transaction reads the past: leave out the metadata asOf.";

@@ -1,13 +1,17 @@
 //! Parses and authorizes statements, through the plan cache.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
 
 use kotoba_base::{hashed::HashMap, limits::STATEMENT_BYTES_MAX};
+use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_isolation::{
     errors::failure,
     memory::{Purpose, Reservation},
 };
-use kotoba_query::{Error, Monitor as _, Share, Statement};
+use kotoba_query::{Error, Failure, Monitor as _, Share, Statement};
 use kotoba_rpc::{error::ErrorCode, types::Role};
 
 use crate::{
@@ -15,7 +19,7 @@ use crate::{
     supervision::activity::{Abort, Activity},
 };
 
-/// The cached statements, at most.
+/// The cached statements of a database, at most.
 const KEPT_MAX: usize = 512;
 /// A longer text has its data inline and will not recur, so it is not cached.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -31,32 +35,36 @@ pub(crate) struct PlanCache {
 
 #[derive(Debug, Default)]
 struct Entries {
-    statements: HashMap<String, Arc<Statement>>,
+    /// Plans depend on the database.
+    statements: BTreeMap<DatabaseId, HashMap<String, Arc<Statement>>>,
     bytes: usize,
 }
 
 impl TransactionManager {
-    /// Makes a statement the activity's current one, if its client may run it. Also returns the memory of its plan.
-    pub(crate) fn prepare(
+    /// Makes a statement the activity's current one. Also returns the memory of its plan.
+    pub(crate) fn parse(
         &self,
         activity: &Arc<Activity>,
         text: &str,
     ) -> Result<(Arc<Statement>, Option<Share>), Error> {
         activity.begin_statement(text);
-        let (statement, memory) = self.plans.parse(activity, text)?;
+        self.plans.parse(self.database().id, activity, text)
+    }
+
+    /// Refuses a statement that the activity's client may not run in this database.
+    pub(crate) fn authorize(&self, activity: &Activity, statement: &Statement) -> Result<(), Failure> {
         let needed = Role::with(statement.privilege());
         // A command about users is authorized again when it takes effect, and may revoke the role that it needs.
-        if !statement.changes_users() {
+        if !statement.is_administration() {
             let mut current = activity.statement();
             current.needed = current.needed.max(needed);
         }
-        self.users.authorize(&activity.client.login, needed, "the statement").map_err(|error| match error
-            .code()
-        {
-            ErrorCode::PermissionDenied => failure(error),
-            _ => activity.failure(activity.abort(Abort::Unauthorized)),
-        })?;
-        Ok((statement, memory))
+        self.users.authorize(&activity.client.login, needed, "the statement").map_err(|error| {
+            match error.code() {
+                ErrorCode::PermissionDenied => failure(error),
+                _ => activity.failure(activity.abort(Abort::Unauthorized)),
+            }
+        })
     }
 }
 
@@ -66,26 +74,35 @@ impl PlanCache {
     }
 
     /// Parses a statement unless it is cached.
-    fn parse(&self, activity: &Arc<Activity>, text: &str) -> Result<(Arc<Statement>, Option<Share>), Error> {
+    pub(super) fn parse(
+        &self,
+        database: DatabaseId,
+        activity: &Arc<Activity>,
+        text: &str,
+    ) -> Result<(Arc<Statement>, Option<Share>), Error> {
         if text.len() > TEXT_BYTES_MAX {
             let memory = reserve_plan(activity, text)?;
-            return Ok((Arc::new(Statement::parse(text)?), memory));
+            return Ok((Arc::new(Statement::parse_for_any_database(text)?), memory));
         }
-        if let Some(statement) = self.entries().statements.get(text) {
+        if let Some(statement) = self.entries().statements.get(&database).and_then(|own| own.get(text)) {
             return Ok((Arc::clone(statement), None));
         }
-        let statement = Arc::new(Statement::parse(text)?);
-        if statement.changes_users() {
+        let statement = Arc::new(Statement::parse_for_any_database(text)?);
+        if statement.is_administration() {
             // It may hold a password.
             return Ok((statement, None));
         }
         let mut entries = self.entries();
-        if entries.statements.len() >= bound!(KEPT_MAX, 4) || entries.bytes >= self.bytes_max {
-            entries.statements.clear();
-            entries.bytes = 0;
+        if entries.bytes >= self.bytes_max {
+            *entries = Entries::default();
         }
-        entries.bytes += plan_bytes(text);
-        entries.statements.insert(text.to_owned(), Arc::clone(&statement));
+        let Entries { statements, bytes } = &mut *entries;
+        let own = statements.entry(database).or_default();
+        if own.len() >= bound!(KEPT_MAX, 4) {
+            *bytes -= own.drain().map(|(text, _)| plan_bytes(&text)).sum::<usize>();
+        }
+        *bytes += plan_bytes(text);
+        own.insert(text.to_owned(), Arc::clone(&statement));
         Ok((statement, None))
     }
 

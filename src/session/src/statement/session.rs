@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use kotoba_isolation::{memory::LARGE_BYTES, replay::Transcript};
-use kotoba_query::{Error, Failure, Map, Monitor as _, Notification, Summary};
+use kotoba_node::handle::database::DatabaseState;
+use kotoba_query::{Error, Failure, Map, Monitor as _, Notification, Statement, Summary};
 use kotoba_rpc::{error::CONFLICT, types::Freshness};
 
 use super::{
@@ -15,6 +16,7 @@ use super::{
     options::BeginOptions,
     planning::plan_bytes,
     results::{Batch, Buffer, Rows, Stream},
+    use_clause::second_database,
 };
 use crate::{
     Transaction, TransactionManager,
@@ -35,6 +37,8 @@ pub struct Session {
     failure: Option<Failure>,
     /// Of the client's latest transaction.
     pub freshness: Option<Freshness>,
+    /// Of the same.
+    pub database: Arc<DatabaseState>,
     /// Of the result that was closed last.
     pub notifications: Vec<Notification>,
 }
@@ -58,6 +62,7 @@ impl Session {
     pub fn new(transactions: Arc<TransactionManager>, client: Client) -> Self {
         let (client, open) = (Arc::new(client), Open::default());
         Self {
+            database: Arc::clone(transactions.database()),
             transactions,
             client,
             is_in_transaction: false,
@@ -66,6 +71,11 @@ impl Session {
             freshness: None,
             notifications: Vec::new(),
         }
+    }
+
+    /// Chooses the database of the next transactions.
+    pub fn select(&mut self, transactions: &Arc<TransactionManager>) {
+        self.transactions.clone_from(transactions);
     }
 
     pub fn is_in_transaction(&self) -> bool {
@@ -89,6 +99,7 @@ impl Session {
             let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
             let mut transaction = self.transactions.begin_on(&activity, terms, None).await?;
             transaction.expect_statements();
+            self.database = activity.database();
             (self.is_in_transaction, self.freshness) = (true, Some(terms.freshness_of(&transaction)));
             self.open = Open { activity: Some(activity), idle: Some(transaction), terms, ..Open::default() };
             if terms.only_reads || terms.as_of.is_some() {
@@ -111,6 +122,7 @@ impl Session {
             let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
             let work = self.transactions.drain.guard();
             let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+            self.database = activity.database();
             self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
             // A statement that has committed can no longer be aborted.
             self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);
@@ -130,7 +142,11 @@ impl Session {
             let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
             let memory = reserve_parameters(&activity, &parameters)?;
             let mut transaction = activity.within(pin!(self.take_transaction())).await?;
-            let (statement, plan_memory) = self.transactions.prepare(&activity, text)?;
+            let (mut statement, plan_memory) = transaction.manager.parse(&activity, text)?;
+            if self.transactions.target(&statement) != &*self.database.name {
+                transaction = Box::pin(self.begin_elsewhere(&activity, &mut statement, text)).await?;
+            }
+            transaction.manager.authorize(&activity, &statement)?;
             self.open.terms.allow(&statement)?;
             let (context, plan_memory) = (context(&activity)?, plan_memory.map(Arc::new));
             self.open.transcript.on_statement(
@@ -144,7 +160,8 @@ impl Session {
             transaction.begin_statement(&statement).await?;
             let buffer =
                 activity.within(pin!(transaction.run_contended(&statement, &parameters, &context))).await?;
-            self.freshness = Some(self.open.terms.freshness_of(&transaction));
+            self.freshness =
+                Some(self.transactions.own_freshness(&activity, self.open.terms.freshness_of(&transaction)));
             if let Some(buffer) = buffer {
                 self.end_statement(transaction);
                 return Ok(self.keep(result, Rows::Buffered(buffer)));
@@ -156,6 +173,23 @@ impl Session {
                 Rows::Streaming(Box::new(Stream { cursor, activity, _plan_memory: plan_memory })),
             ))
         })
+    }
+
+    /// Begins the explicit transaction anew, in the database that its first statement names.
+    async fn begin_elsewhere(
+        &mut self,
+        activity: &Arc<Activity>,
+        statement: &mut Arc<Statement>,
+        text: &str,
+    ) -> Result<Transaction, Error> {
+        if activity.statement().count > 1 {
+            return Err(second_database().into());
+        }
+        let other = self.transactions.switch(activity, &mut self.open.terms, statement, text).await?;
+        let mut transaction = other.begin_on(activity, self.open.terms, None).await?;
+        transaction.expect_statements();
+        self.database = activity.database();
+        Ok(transaction)
     }
 
     /// The next rows of a result, at most `most`. With a summary they are the last ones, and the result is closed.
@@ -228,16 +262,17 @@ impl Session {
                 return Err(not_open(self.failure.as_ref()));
             };
             let has_writes = !transaction.core.write_set().is_empty();
-            let age = transaction.age();
+            let (age, manager) = (transaction.age(), Arc::clone(&transaction.manager));
             transcript.on_commit(&mut transaction.core);
             match transaction.commit().await.map_err(Error::from) {
                 Err(error) if error.code == CONFLICT && has_writes => {
-                    Box::pin(self.transactions.replay(&activity, terms, age, &transcript, error)).await?;
+                    Box::pin(manager.replay(&activity, terms, age, &transcript, error)).await?;
                 }
                 committed => committed?,
             }
             if has_writes {
-                self.freshness = Some(self.transactions.freshness_of_commit(&activity));
+                self.freshness =
+                    Some(self.transactions.own_freshness(&activity, manager.freshness_of_commit(&activity)));
             }
             Ok(())
         })

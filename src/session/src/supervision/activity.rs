@@ -14,7 +14,10 @@ use std::{
 
 use kotoba_base::limits::LISTED_BYTES_MAX;
 use kotoba_isolation::{PropertyReads, Supervisor, memory::fits, projection::ProjectionPin};
-use kotoba_node::users::{Login, Users};
+use kotoba_node::{
+    handle::database::DatabaseState,
+    users::{Login, Users},
+};
 use kotoba_query::{Error, Failure, Map, Monitor, Pool};
 use kotoba_rpc::{
     error::{UNAVAILABLE, UNKNOWN_OUTCOME},
@@ -70,6 +73,7 @@ pub(crate) enum Abort {
     Stopping,
     SnapshotTooOld,
     Erased,
+    Dropped,
     Interrupt(Interrupt),
 }
 
@@ -98,6 +102,10 @@ impl Abort {
                 "kept an old snapshot while much of the graph changed",
                 "run it again and end it sooner, or raise --query-memory",
             ),
+            // Transient, because this node may lag behind an undrop. The retry finds out.
+            Self::Dropped => {
+                (UNAVAILABLE, "was ended because its database was dropped", "see SHOW DATABASES")
+            }
             Self::Erased => (UNAVAILABLE, "kept a snapshot from before an erasure", "run it again"),
             Self::Interrupt(Interrupt::Cancelled) => {
                 (UNAVAILABLE, "was cancelled by its caller or a stop of the node", "run it again")
@@ -127,6 +135,8 @@ pub(crate) struct Activity {
     /// `None`: the node's own work, which is not listed.
     pub(crate) registration: Option<Registration>,
     pub(crate) client: Arc<Client>,
+    /// `USE` may change it before the first statement runs.
+    database: Mutex<Arc<DatabaseState>>,
     pub(crate) metadata: Map,
     pub(crate) began: Instant,
     /// The activity's part of the node's query memory.
@@ -189,6 +199,7 @@ impl TransactionManager {
         let activity = self.registry.register(activity);
         // The users may have changed before the activity was listed.
         activity.reauthorize(&self.users);
+        activity.check_database(self.database());
         if self.drain.is_refusing() {
             activity.abort(Abort::Stopping);
         }
@@ -209,6 +220,7 @@ impl TransactionManager {
         Activity {
             registration: None,
             client: Arc::clone(client),
+            database: Mutex::new(Arc::clone(self.database())),
             metadata: Map::new(),
             began: Instant::now(),
             pool: self.pool.child(),
@@ -232,6 +244,23 @@ impl TransactionManager {
 }
 
 impl Activity {
+    pub(crate) fn database(&self) -> Arc<DatabaseState> {
+        Arc::clone(&self.database.lock().expect("no holder of this lock panics"))
+    }
+
+    pub(crate) fn move_to(&self, database: &Arc<DatabaseState>) {
+        *self.database.lock().expect("no holder of this lock panics") = Arc::clone(database);
+        self.check_database(database);
+    }
+
+    /// It may have been dropped before the activity was listed in it.
+    fn check_database(&self, database: &DatabaseState) {
+        database.touch();
+        if !database.is_open() {
+            self.abort(Abort::Dropped);
+        }
+    }
+
     pub(crate) fn statement(&self) -> MutexGuard<'_, CurrentStatement> {
         self.statement.lock().expect("no holder of this lock panics")
     }
@@ -282,7 +311,7 @@ impl Activity {
     /// Aborts the transaction if its client's login has expired, or has lost a role that the transaction has used.
     pub(crate) fn reauthorize(&self, users: &Users) {
         let needed = self.statement().needed;
-        if !users.allows(&self.client.login, needed) {
+        if !users.allows_in(self.database().id, &self.client.login, needed) {
             self.abort(Abort::Unauthorized);
         }
     }
@@ -367,7 +396,7 @@ impl Activity {
         let (code, cause, advice) = reason.parts();
         if self.is_changing_schema.load(Relaxed) {
             let message = format!(
-                "The statement {cause}. Its change of the schema or the users may still be made: see SHOW CONSTRAINTS or SHOW USERS."
+                "The statement {cause}. Its change of the schema or the users may still be made: see SHOW CONSTRAINTS, USERS or DATABASES."
             );
             return Failure { code: UNKNOWN_OUTCOME, message };
         }

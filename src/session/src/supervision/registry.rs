@@ -96,8 +96,10 @@ impl Registry {
         activity
     }
 
-    pub(crate) fn list(&self) -> Vec<Listing> {
-        self.all().map(|(id, activity)| Listing::of(id, &activity)).collect()
+    pub(crate) fn list(&self) -> Vec<(Listing, Option<String>)> {
+        self.all()
+            .map(|(id, activity)| (Listing::of(id, &activity), Some(activity.database().name.to_string())))
+            .collect()
     }
 
     pub(crate) fn terminate(&self, ids: &[u64]) -> Terminations {
@@ -126,7 +128,7 @@ fn suffix(peer: PeerId) -> u64 {
 /// Aborts transactions whose login expires or loses its role, as long as the node runs.
 pub(crate) async fn watch_users(transactions: Weak<TransactionManager>) {
     let subscribe =
-        |transactions: Arc<TransactionManager>| transactions.router.handle.shared.registers.subscribe();
+        |transactions: Arc<TransactionManager>| transactions.router.handle.database.registers.subscribe();
     let Some(mut changes) = transactions.upgrade().map(subscribe) else { return };
     while changes.changed().await.is_ok() {
         let Some(transactions) = transactions.upgrade() else { return };
@@ -159,9 +161,10 @@ impl Listing {
         }
     }
 
-    fn into_info(self, node: &str) -> TransactionInfo {
+    fn into_info(self, node: &str, database: Option<String>) -> TransactionInfo {
         let mut info = TransactionInfo::default();
         info.id = format!("{ID_PREFIX}{}", self.id);
+        info.database = database;
         info.node = node.to_owned();
         info.username = self.username;
         info.protocol = self.protocol;
@@ -187,16 +190,34 @@ fn without_password(text: &str) -> String {
 }
 
 impl TransactionManager {
+    /// This node's transactions in this database.
+    pub(crate) fn activities(&self) -> impl Iterator<Item = (u64, Arc<Activity>)> {
+        self.registry.all().filter(|(_, activity)| activity.database().id == self.database().id)
+    }
+
     /// The transactions of all nodes that respond, oldest first. Only admins see those of other users.
     pub(crate) async fn list(&self, login: &Login) -> Vec<TransactionInfo> {
         let asking = self.members().into_iter().map(|(peer, node)| async move {
             let listings = match peer == self.router.peer() {
                 true => self.registry.list(),
+                false if self.router.has_commit_ids() => self
+                    .reads
+                    .send_remote(peer, &RemoteRequest::ListWithDatabases, PEER_TIMEOUT)
+                    .await
+                    .unwrap_or_default(),
                 false => {
-                    self.reads.send_remote(peer, &RemoteRequest::List, PEER_TIMEOUT).await.unwrap_or_default()
+                    let listings: Vec<Listing> = self
+                        .reads
+                        .send_remote(peer, &RemoteRequest::List, PEER_TIMEOUT)
+                        .await
+                        .unwrap_or_default();
+                    listings.into_iter().map(|listing| (listing, None)).collect()
                 }
             };
-            listings.into_iter().map(|listing| listing.into_info(&node)).collect::<Vec<_>>()
+            listings
+                .into_iter()
+                .map(|(listing, database)| listing.into_info(&node, database))
+                .collect::<Vec<_>>()
         });
         let mut all: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
         if !self.users.allows(login, Some(Role::Admin)) {

@@ -14,7 +14,7 @@ use kotoba_consensus::{
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::{
-    handle::{Command, fence::FenceCommand},
+    handle::{Command, fence::FenceCommand, status::name_of},
     probe::Step,
     routing::{Route, Router},
 };
@@ -132,7 +132,7 @@ impl TimestampClient {
 
     /// An issued timestamp of at most this age, unless the oracle takes long.
     pub(crate) async fn recent_timestamp(&self, age_max: Duration) -> Timestamp {
-        if self.router.handle.shared.timestamp_age.age() > age_max {
+        if self.router.handle.database.timestamp_age.age() > age_max {
             _ = timeout(REFRESH_WAIT, self.allocate_timestamp(Instant::now() + REFRESH_WAIT)).await;
         }
         self.router.known().stride_start()
@@ -142,7 +142,7 @@ impl TimestampClient {
     pub(crate) async fn refresh_timestamp(&self) {
         let allocated = timeout(REFRESH_WAIT, self.allocate_timestamp(Instant::now() + REFRESH_WAIT)).await;
         if !matches!(allocated, Ok(Ok(_))) {
-            self.router.handle.shared.timestamp_age.on_unanswered();
+            self.router.handle.database.timestamp_age.on_unanswered();
         }
     }
 
@@ -155,13 +155,13 @@ impl TimestampClient {
                     let allocating = self.router.unless_silent(peer, self.allocate_at(peer, requester));
                     let timestamp = timeout(left(until), allocating).await.ok().and_then(Result::ok);
                     self.is_near.store(began.elapsed() < NEAR, Relaxed);
-                    timestamp
+                    timestamp.inspect(|_| self.router.routing.trust(GroupId::META, peer))
                 }
                 Route::Nobody => None,
             };
             if let Some(timestamp) = timestamp {
-                self.router.handle.shared.learn_timestamp(timestamp);
-                self.router.handle.shared.timestamp_age.on_allocated();
+                self.router.handle.database.learn_timestamp(timestamp);
+                self.router.handle.database.timestamp_age.on_allocated();
                 return Ok(timestamp);
             }
             if Instant::now() >= until {
@@ -169,7 +169,8 @@ impl TimestampClient {
             }
             sleep(backoff::polling(began.elapsed())).await;
         }
-        let what = "no timestamp can be allocated: the meta group has no leader that a majority answers";
+        let group = name_of(self.router.handle.database.id.control());
+        let what = format!("no timestamp can be allocated: {group} has no leader that a majority answers");
         Err(ClusterError::new(ErrorCode::Unavailable, what))
     }
 
@@ -192,7 +193,7 @@ impl TimestampClient {
         report: Option<TermReport>,
     ) -> Result<Grant, ClusterError> {
         let window = self.allocate_here(requester, report).await.ok_or(ClusterError::NoLeader)?;
-        let known = self.router.handle.shared.registers();
+        let known = self.router.handle.database.registers();
         let registers = if known.version() > registers_version { known.encode() } else { Vec::new() };
         Ok(Grant {
             window,
@@ -202,7 +203,7 @@ impl TimestampClient {
     }
 
     async fn allocate_at(&self, peer: PeerId, requester: Requester) -> Result<Timestamp, ClusterError> {
-        let registers_version = self.router.handle.shared.registers().version();
+        let registers_version = self.router.handle.database.registers().version();
         let call = match self.router.has_commit_ids() {
             true => Call::VoterTimestamp {
                 requester,
@@ -250,7 +251,7 @@ impl TimestampClient {
         if !registers.is_empty() {
             let registers = Registers::decode(registers)
                 .ok_or_else(|| errors::malformed("the registers cannot be read"))?;
-            self.router.handle.shared.learn_registers(&registers);
+            self.router.handle.database.learn_registers(&registers);
         }
         Ok(())
     }

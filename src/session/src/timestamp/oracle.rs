@@ -74,7 +74,7 @@ async fn answer(
     let index = Step::OracleRound.run(GroupId::META, quorum.confirm(router, &reports)).await?;
     // In this order: a deposed leader may apply its successor's reservation at any moment.
     let reserved = || {
-        Some(Timestamp(handle.shared.reserved.load(std::sync::atomic::Ordering::Acquire)))
+        Some(Timestamp(handle.database.reserved.load(std::sync::atomic::Ordering::Acquire)))
             .filter(|_| leading() == Some(term))
     };
     oracle.on_applied(index, reserved()?);

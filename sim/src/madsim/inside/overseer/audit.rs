@@ -7,6 +7,7 @@ use std::{
 
 use kotoba_db_cluster::{
     multiraft::Node,
+    placement::database::DatabaseId,
     raft::{GroupId, Index, Position, ReplicaId, Status, WriteToken},
     storage::wal::{GroupWrite, LogIndex, ReadDisk as _, Recovery},
 };
@@ -57,6 +58,16 @@ pub(super) struct Audit {
 }
 
 impl Overseer {
+    /// The databases of which some node runs a replica, or has a durable state.
+    pub(in super::super) fn databases(&self) -> Vec<DatabaseId> {
+        let held = |watched: &Watched| {
+            let running =
+                watched.groups.iter().filter(|(_, known)| known.status.is_some()).map(|(group, _)| group);
+            Vec::from_iter(running.chain(watched.audit.store.keys()).copied().map(DatabaseId::of))
+        };
+        self.lock().machines.values().flat_map(held).collect()
+    }
+
     /// Segments are small enough to be recovered at many flushes.
     pub(in super::super) fn audit_logs(&self) {
         self.lock().audits_logs = true;

@@ -108,7 +108,7 @@ impl MetaState {
     }
 
     fn set_places(&mut self, group: GroupId, voters: &[PeerId], learners: &[PeerId]) {
-        let at = group.0 as usize;
+        let at = self.map.position(group).expect("the group was checked");
         let before = self.map.groups[at].clone();
         // One that was to go and is wanted after all is still there, with all that it holds.
         let mut living = |peer: &PeerId| ReplicaPlace {
@@ -171,8 +171,8 @@ impl MetaState {
     }
 
     fn descriptor_mut(&mut self, group: GroupId) -> Result<&mut GroupDescriptor, MetaRefusal> {
-        let place = usize::try_from(group.0).map_err(|_| MetaRefusal::UnknownGroup)?;
-        self.map.groups.get_mut(place).ok_or(MetaRefusal::UnknownGroup)
+        let place = self.map.position(group).ok_or(MetaRefusal::UnknownGroup)?;
+        Ok(&mut self.map.groups[place])
     }
 }
 

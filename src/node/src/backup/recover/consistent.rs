@@ -41,8 +41,9 @@ impl Plan {
         let (mut saved, mut below) = (Vec::new(), Timestamp(u64::MAX));
         for (planned, source) in self.partitions.iter().zip(sources) {
             let partition = PartitionId(planned.partition);
-            let (file, store) = save(partition, Some(source), &workbench.store, unfinished.path())?;
-            below = below.min(complete_below(store, partition.group())?);
+            let (file, store) =
+                save(survivors.1, partition, Some(source), &workbench.store, unfinished.path())?;
+            below = below.min(complete_below(store, survivors.group(partition))?);
             saved.push(file);
             progress();
         }
@@ -58,7 +59,7 @@ impl Plan {
                 left_out.versions += versions_from(below, partition, &path).map_err(failed)?;
             }
         }
-        let mut registers = survivors.registers();
+        let mut registers = survivors.registers()?;
         if left_out.versions > 0 && registers.version() > 0 {
             // A constraint may be younger than the state, and not hold in it.
             renew_constraints(&mut registers, 0)?;
@@ -75,7 +76,7 @@ impl Survivors {
     fn furthest_committed(&self, partition: PartitionId) -> Result<(&Survivor, Index), ClusterError> {
         let mut sound = Vec::new();
         for survivor in &self.0 {
-            sound.extend(survivor.committed(partition.group())?.map(|committed| (survivor, committed)));
+            sound.extend(survivor.committed(self.group(partition))?.map(|committed| (survivor, committed)));
         }
         sound.into_iter().max_by_key(|(_, committed)| *committed).ok_or_else(|| {
             let what = format!(

@@ -59,7 +59,7 @@ impl Pipeline {
         let Some(target) = in_flight.target.as_mut().filter(is_doubtful) else {
             return self.answer(token, response);
         };
-        self.router.handle.shared.learn_timestamp(Timestamp(response.number));
+        self.router.handle.database.learn_timestamp(Timestamp(response.number));
         self.targets.waiting.entry(target.partition).or_default().push((token, target.node, response.number));
         (target.written, in_flight.uncertain) = (Some(response), true);
     }

@@ -10,6 +10,7 @@ use kotoba_rpc::{
     net::{
         certified_user, client_address,
         credentials::{AUTHORIZATION, Caller},
+        database::{self, DatabaseRef},
         is_certified_client,
         secret::SECRET_HEADER,
     },
@@ -20,7 +21,7 @@ use tonic::{codegen::http, service::Routes};
 use tower::{Service, ServiceExt as _, layer::layer_fn};
 
 use super::{Permit, methods::Requirement};
-use crate::service::Services;
+use crate::service::{Services, databases};
 
 /// A node that starts knows no users, and tells only what it waits for.
 const STATUS: &str = "/kotoba.cluster.v1.ClusterService/Status";
@@ -43,7 +44,8 @@ impl Services {
             && self.0.serving.get().is_some_and(|serving| !serving.users.exist())
     }
 
-    async fn admit(&self, call: &http::request::Parts) -> Result<Permit, ClusterError> {
+    /// Also gives the call the services of the database that it names.
+    async fn admit(&self, call: &mut http::request::Parts) -> Result<Permit, ClusterError> {
         let (path, requirement) = (call.uri.path(), Requirement::of(call.uri.path()));
         let caller = call.headers.get(AUTHORIZATION).and_then(|header| Caller::parse(header.to_str().ok()?));
         if matches!(requirement, Requirement::Peer | Requirement::Member)
@@ -68,7 +70,19 @@ impl Services {
             let what = format!("node {} does not know the calling node as a member", self.node_id());
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
+        let services = match databases::named_in(&call.headers)? {
+            Some(DatabaseRef::Id(id)) if claims_membership => Some(self.of_database(id)?),
+            Some(named) => {
+                users.authorize(&login, None, "the call")?;
+                Some(self.open_database(&named, &login).await?)
+            }
+            None => None,
+        };
+        let users = &services.as_ref().unwrap_or(self).serving()?.users;
         users.authorize(&login, needed, path.rsplit('/').next().unwrap_or(path))?;
+        if let Some(services) = services {
+            call.extensions.insert(services);
+        }
         Ok(Permit { login, needed })
     }
 
@@ -119,14 +133,15 @@ where
     }
 
     fn call(&mut self, request: http::Request<Asked>) -> Self::Future {
-        let is_named =
-            request.headers().contains_key(AUTHORIZATION) || is_certified_client(request.extensions());
+        let is_named = request.headers().contains_key(AUTHORIZATION)
+            || request.headers().contains_key(database::HEADER)
+            || is_certified_client(request.extensions());
         if !is_named && self.services.is_open_to_all() {
             return Either::Left(self.inner.call(request));
         }
         let (Self { services, inner }, (mut call, body)) = (self.clone(), request.into_parts());
         Either::Right(Box::pin(async move {
-            match services.admit(&call).await {
+            match services.admit(&mut call).await {
                 Ok(permit) => call.extensions.insert(permit),
                 Err(error) => return Ok(errors::status(&error).into_http()),
             };

@@ -110,22 +110,28 @@ impl Services {
         self.0.access.authenticate_peer(request.extensions(), token)
     }
 
-    /// Ends a stream when its login expires or loses the role.
+    /// Ends a stream when its login expires or loses the role, or its database is dropped.
     pub(super) fn while_permitted<T: Send + 'static>(
         &self,
         permit: Permit,
         mut answers: Answers<T>,
     ) -> Answers<T> {
         let (services, Permit { login, needed }) = (self.clone(), permit);
-        let mut expiry =
-            Some(Box::pin(async move { services.opened().await.users.expiry(&login, needed).await }));
+        let mut expiry = Some(Box::pin(async move {
+            let serving = services.opened().await;
+            tokio::select! {
+                biased;
+                () = serving.users.expiry(&login, needed) => "the users have changed: connect again",
+                () = serving.transactions.database().closed() => "the database was dropped",
+            }
+        }));
         Box::pin(stream::poll_fn(move |context| {
             match expiry.as_mut().map(|expiry| expiry.as_mut().poll(context)) {
                 Some(Poll::Pending) => answers.poll_next_unpin(context),
-                Some(Poll::Ready(())) => {
+                Some(Poll::Ready(why)) => {
                     expiry = None;
                     // Without one of our codes, which would say that nothing under way has taken effect.
-                    Poll::Ready(Some(Err(Status::unavailable("the users have changed: connect again"))))
+                    Poll::Ready(Some(Err(Status::unavailable(why))))
                 }
                 None => Poll::Ready(None),
             }

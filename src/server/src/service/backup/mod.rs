@@ -43,6 +43,15 @@ impl Services {
         let router = &self.serving()?.router;
         let partition = router.checked_partition(request.get_ref().partition)?;
         let stated = backup::stated_level(&request)?;
+        if partition.0 == 0
+            && stated < Some(FeatureLevel::COMMIT_IDS)
+            && router.handle.shared.directory().iter().next().is_some()
+        {
+            kotoba_runtime::warn!(
+                "a backup has only the database {}; next: save each other one with `backup --database`",
+                router.handle.database.name
+            );
+        }
         if let Some(fault) = router.routing.fault(partition.group()) {
             return Err(fault);
         }
@@ -53,8 +62,8 @@ impl Services {
         let read = router.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| of_request(error, partition))?;
 
-        let (shared, began) = (&router.handle.shared, Instant::now());
-        let latest = router.reads.clock(partition)?.max(shared.known());
+        let (database, began) = (&router.handle.database, Instant::now());
+        let latest = router.reads.clock(partition)?.max(database.known());
         let negotiation = connection_state(request.extensions());
         let format = match stated {
             Some(FeatureLevel::FIRST) => BackupFormat::First { latest },
@@ -62,7 +71,7 @@ impl Services {
             None => lock(&negotiation).format(partition, began),
         };
         let is_first = matches!(format, BackupFormat::First { .. });
-        if is_first && !Catalogue::decode(shared.registers().get(Register::Catalogue))?.is_empty() {
+        if is_first && !Catalogue::decode(database.registers().get(Register::Catalogue))?.is_empty() {
             return Err(backup::refusal("the cluster has indexes or constraints", FeatureLevel::CATALOGUE));
         }
         let meta = router.routing.meta();

@@ -444,7 +444,7 @@ impl ConnectionTask {
                         self.connection.success(Success::End {
                             summary,
                             took,
-                            database,
+                            database: &database,
                             bookmark,
                             notifications: &notifications,
                         });

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use kotoba_bolt::{Notification, Severity};
+use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_query::{Failure, Map, Value};
-use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
+use kotoba_rpc::{
+    net::database::{qualified_id, split_id},
+    types::{Bookmark, Freshness, QueryOptions, ReadLevel},
+};
 use kotoba_session::statement::options::INVALID_BOOKMARK;
 
 /// Drivers report this one at once, also when they ask for a routing table.
@@ -31,24 +35,36 @@ pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Resu
     })
 }
 
-/// Adds a client's bookmarks, which begin with `prefix`. One that may not include its commit makes a session read strong, and so does one from
+/// Adds a client's bookmarks for a cluster's database. One that may not include its commit makes a session read strong, and so does one from
 /// before a restore: a running driver keeps sending that until a transaction succeeds.
 pub(super) fn add_bookmarks(
     options: &mut QueryOptions,
     bookmarks: &[Arc<str>],
-    prefix: &str,
+    (cluster, database): (&str, DatabaseId),
     is_ancestor: &dyn Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     for bookmark in bookmarks {
-        if !bookmark.starts_with(prefix) && bookmark.split(':').nth(1).is_some_and(is_ancestor) {
-            options.level = ReadLevel::Strong;
-            continue;
-        }
         let foreign = || Failure {
             code: INVALID_BOOKMARK,
             message: format!("The bookmark '{bookmark:.100}' is not of this cluster: begin without it."),
         };
-        let own = bookmark.strip_prefix(prefix).ok_or_else(foreign)?;
+        let (origin, own) =
+            bookmark.strip_prefix("kdb:").and_then(|rest| rest.split_once(':')).ok_or_else(foreign)?;
+        match split_id(origin) {
+            origin if origin == (cluster, database) => {}
+            (sibling, _) if sibling == cluster => {
+                // The driver may have replaced this database's bookmark with it.
+                if options.level == ReadLevel::Session {
+                    options.level = ReadLevel::Strong;
+                }
+                continue;
+            }
+            (other, _) if is_ancestor(other) => {
+                options.level = ReadLevel::Strong;
+                continue;
+            }
+            _ => return Err(foreign()),
+        }
         let inclusive = own.strip_prefix(INCLUSIVE);
         options.after = options.after.max(inclusive.unwrap_or(own).parse().map_err(|_| foreign())?);
         if inclusive.is_none() {
@@ -59,8 +75,12 @@ pub(super) fn add_bookmarks(
 }
 
 /// Nodes of earlier versions refuse an inclusive bookmark.
-pub(super) fn bookmark_text(prefix: &str, bookmark: Bookmark, is_inclusive: bool) -> String {
-    format!("{prefix}{}{bookmark}", if is_inclusive { INCLUSIVE } else { "" })
+pub(super) fn bookmark_text(
+    (cluster, database): (&str, DatabaseId),
+    bookmark: Bookmark,
+    is_inclusive: bool,
+) -> String {
+    format!("kdb:{}:{}{bookmark}", qualified_id(cluster, database), if is_inclusive { INCLUSIVE } else { "" })
 }
 
 /// JavaScript's driver drops unknown fields of a summary, so a weak read is reported as a notification.
@@ -122,18 +142,20 @@ mod tests {
             add_bookmarks(
                 &mut options,
                 &Vec::from_iter(bookmarks.iter().map(|text| text.as_str().into())),
-                "kdb:a:",
+                ("a", DatabaseId::DEFAULT),
                 &|_| false,
             )
             .map(|()| options)
         };
         let [new, old] = [(7, true), (5, false)]
-            .map(|(at, is_inclusive)| bookmark_text("kdb:a:", Bookmark(at), is_inclusive));
+            .map(|(at, is_inclusive)| bookmark_text(("a", DatabaseId::DEFAULT), Bookmark(at), is_inclusive));
         assert_eq!(add(std::slice::from_ref(&new)), Ok(QueryOptions::session(Bookmark(7))));
         assert_eq!(
             add(&[old, new]).map(|options| (options.level, options.after)),
             Ok((ReadLevel::Strong, Bookmark(7)))
         );
+        let sibling = add(&[bookmark_text(("a", DatabaseId(3)), Bookmark(9), true)]).unwrap();
+        assert_eq!((sibling.level, sibling.after), (ReadLevel::Strong, Bookmark::default()));
         assert!(add(&["kdb:b:c7".to_owned()]).is_err());
     }
 }

@@ -1,15 +1,13 @@
 //! What is done about a driver's requests.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_bolt::{
     Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
     TransactionOptions,
 };
+use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_isolation::errors::failure;
 use kotoba_node::{
     handle::calls::{Call, Ending},
@@ -17,10 +15,11 @@ use kotoba_node::{
 };
 use kotoba_query::{Error, Failure, Map, Summary, Value};
 use kotoba_rpc::{
-    net::credentials,
+    net::{credentials, database::DatabaseRef},
     types::{QueryOptions, ReadLevel},
 };
 use kotoba_session::{
+    TransactionManager,
     statement::{options::BeginOptions, results::Batch, session::Session},
     supervision::activity::{Client, Protocol},
 };
@@ -36,11 +35,9 @@ use crate::service::{
     timing::{StatementClock, Stopwatch},
 };
 
-/// The one database there is.
-const DATABASE: &str = "neo4j";
-/// Where tools ask which databases there are. It is the same one, for reading and for commands about users.
-const SYSTEM: &str = "system";
 const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
+/// How long a request for a routing table waits to learn who leads its database.
+const ORACLE_WAIT: Duration = Duration::from_millis(250);
 /// Rows that are read at a time.
 const ROWS: usize = 1000;
 
@@ -70,7 +67,7 @@ pub(super) enum Rest {
     None {
         summary: Box<Summary>,
         took: Duration,
-        database: &'static str,
+        database: Arc<str>,
         bookmark: Option<String>,
         notifications: Vec<Notification>,
     },
@@ -80,8 +77,9 @@ pub(super) enum Rest {
 pub(super) struct Requests {
     guest: Arc<Guest>,
     pub(super) session: Session,
-    database: &'static str,
-    bookmark_prefix: OnceLock<String>,
+    /// The latest transaction was begun in `system`, which is the default database for reading and administration.
+    is_in_system: bool,
+    cluster_id: String,
     /// Of the latest transaction.
     notification_filter: NotificationFilter,
     /// When the latest result became available.
@@ -100,8 +98,8 @@ impl Requests {
         Self {
             guest,
             session: Session::new(Arc::clone(&serving.transactions), client),
-            database: DATABASE,
-            bookmark_prefix: OnceLock::new(),
+            is_in_system: false,
+            cluster_id: serving.transactions.cluster_id(),
             notification_filter: NotificationFilter::default(),
             opened: Instant::now(),
             clock: None,
@@ -135,19 +133,18 @@ impl Requests {
             }
             Request::Route(route) => {
                 refuse_impersonation(route.impersonated_user.as_deref())?;
-                let database = database(route.database.as_deref())?;
-                // A driver files the table under the name in it. Having none under the name that it asked for, it would depend
-                // on its first address for every session.
-                let database =
-                    if route.database.as_ref().is_some_and(|name| !name.is_empty()) { database } else { "" };
-                Done::Route(routes::table(&guest.services, serving, routing, &route, database)?)
+                let manager = open(serving, route.database.as_deref(), login).await?;
+                if !manager.database().id.is_default() {
+                    Box::pin(manager.find_oracle(ORACLE_WAIT)).await;
+                }
+                Done::Route(routes::table(&guest.services, serving, routing, &route, &manager.router)?)
             }
             Request::Begin(options) => {
-                let terms = self.terms(serving, routing, url, &options)?;
+                let terms = self.terms(serving, login, routing, url, &options).await?;
                 self.session.begin(terms, options.metadata).await?;
                 Done::Nothing
             }
-            Request::Run(run) => self.run(serving, routing, url, run).await?,
+            Request::Run(run) => self.run(serving, login, routing, url, run).await?,
             Request::Pull(fetch) => {
                 let (rows, rest) = self.fetch(serving, fetch, Request::Pull).await?;
                 Done::Rows(rows, rest)
@@ -177,13 +174,20 @@ impl Requests {
         Ok(done)
     }
 
-    async fn run(&mut self, serving: &Serving, routing: Routing, url: &Map, run: Run) -> Result<Done, Error> {
+    async fn run(
+        &mut self,
+        serving: &Serving,
+        login: &Login,
+        routing: Routing,
+        url: &Map,
+        run: Run,
+    ) -> Result<Done, Error> {
         let Run { result, statement, parameters, auto_commit } = run;
         let began = Instant::now();
         let columns = match auto_commit {
             None => self.session.run(result.0, &statement, parameters).await?,
             Some(options) => {
-                let terms = self.terms(serving, routing, url, &options)?;
+                let terms = self.terms(serving, login, routing, url, &options).await?;
                 self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?
             }
         };
@@ -217,19 +221,29 @@ impl Requests {
             Vec::from_iter(self.session.freshness.as_ref().and_then(consistency::notification));
         notifications.append(&mut self.session.notifications);
         notifications.retain(|notification| self.notification_filter.admits(notification));
-        Rest::None { summary: Box::new(summary), took, database: self.database, bookmark, notifications }
+        let database = &self.session.database;
+        let database = if self.is_in_system && database.id.is_default() {
+            SYSTEM_NAME.into()
+        } else {
+            Arc::clone(&database.name)
+        };
+        Rest::None { summary: Box::new(summary), took, database, bookmark, notifications }
     }
 
     /// Checks the options of a new transaction, and whether it is better run at another node.
-    fn terms(
+    async fn terms(
         &mut self,
         serving: &Serving,
+        login: &Login,
         routing: Routing,
         url: &Map,
         options: &TransactionOptions,
     ) -> Result<BeginOptions, Error> {
         refuse_impersonation(options.impersonated_user.as_deref())?;
-        self.database = database(options.database.as_deref())?;
+        let manager = open(serving, options.database.as_deref(), login).await?;
+        self.session.select(&manager);
+        self.is_in_system =
+            options.database.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(SYSTEM_NAME));
         self.notification_filter.clone_from(&options.notifications);
         let chosen = consistency::choose(QueryOptions::default(), url, "")?;
         let mut chosen = consistency::choose(chosen, &options.metadata, "kotoba.")?;
@@ -237,7 +251,7 @@ impl Requests {
         consistency::add_bookmarks(
             &mut chosen,
             &options.bookmarks,
-            self.bookmark_prefix(serving),
+            (&self.cluster_id, manager.database().id),
             &is_ancestor,
         )?;
         if options.access == Access::Write {
@@ -245,27 +259,26 @@ impl Requests {
         }
         routes::admit(&self.guest.services, serving, routing, chosen.level).map_err(failure)?;
         let as_of = ["kotoba.as_of", "asOf"].iter().find_map(|key| options.metadata.get(*key));
-        let as_of = as_of
-            .filter(|moment| **moment != Value::Null)
-            .map(|moment| serving.transactions.point_in_time(moment));
+        let as_of =
+            as_of.filter(|moment| **moment != Value::Null).map(|moment| manager.point_in_time(moment));
         Ok(BeginOptions {
             as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,
-            only_reads: options.access == Access::Read || self.database == SYSTEM,
+            only_reads: options.access == Access::Read || self.is_in_system,
             is_administrative: options.access == Access::Write,
             ..chosen.into()
         })
     }
 
-    /// Names the cluster and the transaction, once that has ended.
+    /// Names the database and the transaction, once that has ended.
     fn bookmark(&self, serving: &Serving) -> Option<String> {
         let freshness = self.session.freshness.filter(|_| !self.session.is_in_transaction())?;
         let is_inclusive = serving.router.routing.level() >= FeatureLevel::CHANGE_ROWS;
-        Some(consistency::bookmark_text(self.bookmark_prefix(serving), freshness.bookmark, is_inclusive))
-    }
-
-    fn bookmark_prefix(&self, serving: &Serving) -> &str {
-        self.bookmark_prefix.get_or_init(|| format!("kdb:{}:", serving.router.routing.meta().cluster_id))
+        Some(consistency::bookmark_text(
+            (&self.cluster_id, self.session.database.id),
+            freshness.bookmark,
+            is_inclusive,
+        ))
     }
 }
 
@@ -288,13 +301,16 @@ async fn log_on(guest: &Guest, serving: &Serving, credentials: Credentials) -> R
     Ok(login)
 }
 
-fn database(named: Option<&str>) -> Result<&'static str, Error> {
-    let named = named.filter(|named| !named.is_empty()).unwrap_or(DATABASE);
-    [DATABASE, SYSTEM].into_iter().find(|known| known.eq_ignore_ascii_case(named)).ok_or_else(|| {
-        let message =
-            format!("There is no database '{named:.100}': a cluster has one. Name none, or '{DATABASE}'.");
-        refusal("Neo.ClientError.Database.DatabaseNotFound", message)
-    })
+/// The database that a driver names.
+async fn open(
+    serving: &Serving,
+    named: Option<&str>,
+    login: &Login,
+) -> Result<Arc<TransactionManager>, Failure> {
+    match named {
+        None | Some("" | DEFAULT_NAME) => Ok(Arc::clone(&serving.transactions)),
+        Some(name) => serving.databases.open(&DatabaseRef::name(name), login).await.map_err(failure),
+    }
 }
 
 fn refuse_impersonation(user: Option<&str>) -> Result<(), Error> {

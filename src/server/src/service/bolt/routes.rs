@@ -1,12 +1,16 @@
 //! The table that leads drivers to the fit nodes, and the refusal that makes them leave the others.
 //!
 //! Any node takes any statement, so drivers need no other table when a leader dies. Writes go to the voters' nodes, and reads to the
-//! client's zone.
+//! client's zone. In a further database both go to its replicas, and with one partition writes go to its leader.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use kotoba_bolt::{Client, Route, RoutingTable};
-use kotoba_consensus::placement::{Duty, health::Sickness};
+use kotoba_consensus::{
+    placement::{Duty, health::Sickness},
+    raft::{GroupId, PeerId},
+};
+use kotoba_node::routing::Router;
 use kotoba_query::{Failure, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -46,6 +50,7 @@ impl Routing {
 
 /// A member that drivers can connect to.
 struct Server {
+    peer: PeerId,
     address: String,
     is_own: bool,
     is_fit: bool,
@@ -82,7 +87,7 @@ pub(super) fn table(
     serving: &Serving,
     routing: Routing,
     route: &Route,
-    database: &str,
+    database: &Router,
 ) -> Result<RoutingTable, Failure> {
     let level = consistency::choose(QueryOptions::default(), &route.context, "")?.level;
     let zone = match route.context.get("zone") {
@@ -90,7 +95,11 @@ pub(super) fn table(
         _ => None,
     };
     let (servers, sickness) = (servers(services, serving), own_sickness(serving));
-    let Roles { routers, readers, writers } = Roles::of(&servers, sickness, level, zone);
+    let mut roles = Roles::of(&servers, sickness, level, zone);
+    if !database.handle.database.id.is_default() {
+        roles.narrow_to(database);
+    }
+    let Roles { routers, readers, writers } = roles;
     let voters_and_learners =
         serving.router.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
     let lifetime = match routing {
@@ -107,7 +116,14 @@ pub(super) fn table(
         }
     };
     let [routers, readers, writers] = [routers, readers, writers].map(addresses);
-    Ok(RoutingTable { lifetime, database: database.into(), routers, readers, writers })
+    // A driver files the table under the name in it, which must be the one that it has asked for.
+    Ok(RoutingTable {
+        lifetime,
+        database: route.database.clone().unwrap_or_default(),
+        routers,
+        readers,
+        writers,
+    })
 }
 
 /// The servers of a table.
@@ -139,6 +155,27 @@ impl<'s> Roles<'s> {
         }
         Self { routers, readers, writers }
     }
+
+    /// Keeps the servers with a database's replicas, as far as there are any.
+    fn narrow_to(&mut self, database: &Router) {
+        let meta = database.handle.meta();
+        let holds =
+            |server: &Server| meta.map.partitions().any(|group| group.replica_at(server.peer).is_some());
+        let leader = [GroupId(1), GroupId::META].into_iter().find_map(|group| database.routing.leader(group));
+        if !prefer(&mut self.readers, holds) {
+            self.readers.clone_from(&self.routers);
+            prefer(&mut self.readers, holds);
+        }
+        prefer(&mut self.writers, holds);
+        prefer(&mut self.writers, |server| meta.map.partition_count == 1 && Some(server.peer) == leader);
+    }
+}
+
+/// Keeps only the preferred servers, and returns true, if there are any.
+fn prefer(servers: &mut Vec<&Server>, is_preferred: impl Fn(&Server) -> bool) -> bool {
+    let has_some = servers.iter().copied().any(&is_preferred);
+    servers.retain(|server| !has_some || is_preferred(server));
+    has_some
 }
 
 /// The servers that can serve a level. An isolated node still serves the weak ones, and comes first.
@@ -170,6 +207,7 @@ fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
             if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
         };
         Some(Server {
+            peer,
             address,
             is_own,
             is_fit: serving.is_fit_for_clients(peer),
@@ -212,6 +250,7 @@ mod tests {
     /// Servers at ports from 1 on. The first is this node.
     fn cluster(fitness: &[bool]) -> Vec<Server> {
         let server = |(port, &is_fit)| Server {
+            peer: PeerId(port),
             address: format!("127.0.0.1:{port}"),
             is_own: port == 1,
             is_fit,

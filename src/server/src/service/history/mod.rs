@@ -21,21 +21,21 @@ impl HistoryService for Services {
         &self,
         request: Request<v1::ChangesRequest>,
     ) -> Result<Response<Self::ChangesStream>, Status> {
-        answer(self.do_changes(request).await)
+        answer(self.of(&request).do_changes(request).await)
     }
 
     async fn get_history(
         &self,
-        _: Request<v1::GetHistoryRequest>,
+        request: Request<v1::GetHistoryRequest>,
     ) -> Result<Response<v1::GetHistoryResponse>, Status> {
-        answer(self.do_get_history().await)
+        answer(self.of(&request).do_get_history().await)
     }
 
     async fn get_anchors(
         &self,
-        _: Request<v1::GetAnchorsRequest>,
+        request: Request<v1::GetAnchorsRequest>,
     ) -> Result<Response<v1::GetAnchorsResponse>, Status> {
-        let anchors = async { Ok(self.serving()?.transactions.anchors().await) }.await;
+        let anchors = async { Ok(self.of(&request).serving()?.transactions.anchors().await) }.await;
         answer(anchors.map(|anchors| {
             let anchors = anchors.as_slice().iter();
             let anchors = anchors.map(|anchor| v1::TimeAnchor {

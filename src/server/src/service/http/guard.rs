@@ -6,17 +6,19 @@
 use std::net::IpAddr;
 
 use axum::http::{StatusCode, header, request::Parts, uri::Authority};
+use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_node::users::Login;
 use kotoba_rpc::{
     net::{
         self,
         credentials::{AUTHORIZATION, Caller},
+        database::DatabaseRef,
     },
     types::Role,
 };
 
 use super::{Http, Refusal};
-use crate::service::Serving;
+use crate::service::{Services, databases};
 
 /// What proxies add: the browser is not where the connection comes from.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
@@ -30,15 +32,16 @@ const NO_USERS: &str = "The cluster has no users, so queries are served on loopb
                         give the node TLS and add a user with `kotoba-cluster user add NAME`.";
 
 /// Somebody who may see the status.
-pub(super) struct Viewer<'a> {
-    pub(super) serving: &'a Serving,
+pub(super) struct Viewer {
+    /// Those of its database.
+    pub(super) services: Services,
     pub(super) login: Login,
     /// Why it may see neither data nor statements.
     pub(super) closed: Option<&'static str>,
 }
 
 impl Http {
-    pub(super) async fn admit(&self, request: &Parts) -> Result<Viewer<'_>, Refusal> {
+    pub(super) async fn admit(&self, request: &Parts) -> Result<Viewer, Refusal> {
         let text = |name: &str| request.headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let host = request.uri.authority().cloned().or_else(|| text("host")?.parse().ok());
         let host = host.ok_or_else(|| forbidden(OTHER_NAME))?;
@@ -71,9 +74,15 @@ impl Http {
             Some(Caller::Member(_)) | None => None,
         };
         let login = serving.authenticate(credentials, net::client_address(&request.extensions)).await?;
-        serving.users.authorize(&login, Some(Role::Reader), "the page")?;
+        // A tenant without a role in the default database begins in its own.
+        let own = || serving.databases.names(&login).first().map(|name| DatabaseRef::name(name));
+        let named = databases::named_in(&request.headers)?
+            .or_else(|| (!serving.users.allows(&login, Some(Role::Reader))).then(own)?);
+        let named = named.unwrap_or(DatabaseRef::Id(DatabaseId::DEFAULT));
+        let services = self.services.open_database(&named, &login).await?;
+        services.serving()?.users.authorize(&login, Some(Role::Reader), "the page")?;
         let closed = (!is_local && login.is_anonymous()).then_some(NO_USERS);
-        Ok(Viewer { serving, login, closed })
+        Ok(Viewer { services, login, closed })
     }
 }
 

@@ -134,6 +134,7 @@ impl From<ClusterError> for Refusal {
         match error.code() {
             // Without a challenge, after which the browser would keep the password and send it unasked.
             ErrorCode::Unauthenticated => Self(StatusCode::UNAUTHORIZED, error.what()),
+            ErrorCode::DatabaseNotFound => Self(StatusCode::NOT_FOUND, error.report()),
             ErrorCode::PermissionDenied => Self(StatusCode::FORBIDDEN, error.report()),
             _ => Self(StatusCode::SERVICE_UNAVAILABLE, error.report()),
         }

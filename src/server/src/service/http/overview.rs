@@ -11,8 +11,9 @@ use crate::service::slow::{SLOW, SlowStatement};
 
 impl Http {
     pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
-        let Viewer { serving, login, closed } = self.admit(request).await?;
-        let status = self.services.do_status(v1::StatusRequest::default()).await?.into_inner();
+        let Viewer { services, login, closed } = self.admit(request).await?;
+        let serving = services.serving()?;
+        let status = services.do_status(v1::StatusRequest::default()).await?.into_inner();
         // They are of all users.
         let shows_slow = closed.is_none() && serving.users.allows(&login, Some(Role::Admin));
         let slow = if shows_slow { serving.slow.latest() } else { Vec::new() };
@@ -20,6 +21,8 @@ impl Http {
         Ok(json!({
             "node": self.services.node_id().0,
             "version": env!("CARGO_PKG_VERSION"),
+            "database": *serving.transactions.database().name,
+            "databases": if closed.is_none() { serving.databases.names(&login) } else { Vec::new() },
             "serving": status.serving,
             "waiting_for": status.waiting_for,
             "problems": problems.iter().map(|problem| format!("{problem}; next: {}", problem.advice())).collect::<Json>(),

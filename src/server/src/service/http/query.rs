@@ -44,7 +44,8 @@ struct Question {
 
 impl Http {
     pub(super) async fn query(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
-        let Viewer { serving, login, closed } = self.admit(request).await?;
+        let Viewer { services, login, closed } = self.admit(request).await?;
+        let serving = services.serving()?;
         if let Some(why) = closed {
             return Err(forbidden(why));
         }

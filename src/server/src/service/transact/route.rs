@@ -60,7 +60,10 @@ impl Service<http::Request<Body>> for TransactionRoutes {
         }
         let services = self.services.clone();
         let transact = service_fn(move |request| {
-            ready(answer(services.do_transact(request)).map(|response| services.with_fitness(response)))
+            ready(
+                answer(services.of(&request).do_transact(request))
+                    .map(|response| services.with_fitness(response)),
+            )
         });
         let mut grpc = Grpc::new(RawCodec)
             .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)

@@ -13,9 +13,17 @@ export function logOff() {
   credentials = {};
 }
 
+let database = new URLSearchParams(location.search).get("database");
+
+/** Chooses the database of all further requests. Without a name the node chooses. */
+export function useDatabase(name) {
+  database = name;
+  history.replaceState(null, "", `${name && name !== "neo4j" ? `?database=${name}` : location.pathname}${location.hash}`);
+}
+
 /** Throws an error with a `status` where the node refuses, and one without where it does not answer. */
 export async function ask(what, body, signal) {
-  const headers = { "content-type": "application/json", ...credentials };
+  const headers = { "content-type": "application/json", ...credentials, ...(database && { "kotoba-database": encodeURIComponent(database) }) };
   const response = await fetch(`/page/${what}`, { method: "POST", headers, body: JSON.stringify(body), signal });
   if (!response.ok) throw Object.assign(new Error((await response.text()).trim()), { status: response.status });
   return response.json();

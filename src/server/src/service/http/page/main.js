@@ -1,7 +1,7 @@
 // Keeps the page up to date, and asks for a password when the node wants one.
 
 import { showRunning, showSlow } from "./activity.js";
-import { ask, isLoggedOn, logOff, logOn } from "./api.js";
+import { ask, isLoggedOn, logOff, logOn, useDatabase } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { closeConsole, openConsole } from "./console.js";
 import { byId, counted, fill } from "./dom.js";
@@ -36,6 +36,7 @@ function show(overview) {
   if (!serving) showState("not serving", "bad", problems);
   else if (overview.problems.length || overview.nodes.some(({ state }) => state !== "up")) showState("degraded", "warn", problems);
   else showState("serving", "good", problems);
+  showDatabases(overview);
   showCluster(overview);
   showSlow(overview);
   fill("closed", closed ?? "");
@@ -51,6 +52,19 @@ function show(overview) {
   byId("log-on").hidden = true;
 }
 
+function showDatabases({ database, databases }) {
+  const select = byId("database");
+  // Replacing the options would close the open list.
+  if (`${[...select.options].map(({ value }) => value)}` !== `${databases}`) select.replaceChildren(...databases.map((name) => new Option(name)));
+  select.value = database;
+  select.hidden = databases.every((name) => name === "neo4j");
+  select.onchange = async () => {
+    useDatabase(select.value);
+    closeConsole();
+    show(await ask("overview", {}, AbortSignal.timeout(TIMEOUT_MS)));
+  };
+}
+
 function faultOf({ id, replicas }) {
   const faulted = replicas.filter(({ fault }) => fault);
   return faulted.length ? [`${id} has ${counted(faulted.length, "replica")} out of service: ${faulted[0].fault}`] : [];
@@ -63,7 +77,7 @@ async function askForPassword() {
   fill("slow");
   fill("running");
   showState("not logged on", "warn", []);
-  byId("board").hidden = byId("log-off").hidden = byId("pages").hidden = true;
+  byId("board").hidden = byId("database").hidden = byId("log-off").hidden = byId("pages").hidden = true;
   byId("log-on").hidden = false;
   byId(byId("user").value ? "password" : "user").focus();
   await new Promise((resolve) => byId("log-on").addEventListener("submit", resolve, { once: true }));

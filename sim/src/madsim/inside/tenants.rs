@@ -1,0 +1,396 @@
+//! Tenants create, use, drop, undrop and purge databases, each step at any node.
+//!
+//! A tenant is sequential and owns its names, so it knows what each statement must return. A command with an unknown outcome may still
+//! take effect at any time, so the tenant then gives that name up. In the end no job is unfinished, every known database has exactly
+//! its own writes on all replicas, and nothing is left of a purged one.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kotoba_db_cluster::{
+    ClusterError,
+    client::{Client, ClientOptions},
+    error::{Effect, ErrorCode},
+    query::{Map, Value},
+};
+use madsim::{
+    runtime::NodeHandle,
+    task::JoinHandle,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, scenario::Run, verdict,
+};
+use crate::{
+    check::{Check, Violation},
+    choice::Topic,
+    madsim::outcome::Failure,
+};
+
+const MACHINE: u8 = 199;
+const TENANTS: u32 = 2;
+/// The steps of a tenant. It takes the rest after the faults, or stops early.
+const STEPS: std::ops::Range<u32> = 12..80;
+/// How long a tenant waits for a statement.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Time for anything that must happen.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The writes of one database, by their serials.
+#[derive(Debug, Default)]
+struct Contents {
+    present: BTreeSet<i64>,
+    /// Their erasure has an unknown outcome.
+    fading: BTreeSet<i64>,
+}
+
+struct Tenant {
+    number: u32,
+    cluster: Arc<Cluster>,
+    conditions: Conditions,
+    dice: Dice,
+    /// One for each node.
+    clients: Vec<Client>,
+    name: String,
+    serial: i64,
+    /// The database that has the name, and those that had it, in the order of their creation.
+    current: Option<Contents>,
+    dropped: Vec<Contents>,
+    /// Writes with an unknown outcome. They may arrive in any later database of the name.
+    doubtful: BTreeSet<i64>,
+}
+
+pub(super) struct Tenants(NodeHandle, Vec<Tenant>);
+
+pub(super) struct RunningTenants {
+    machine: NodeHandle,
+    is_stopping: Arc<AtomicBool>,
+    running: Vec<JoinHandle<Result<Tenant, Failure>>>,
+}
+
+fn violation(check: Check, what: String) -> Failure {
+    Violation::new(check, what).into()
+}
+
+impl Tenants {
+    /// Gives each tenant a database with a write, before there are faults.
+    pub(super) async fn create(cluster: &Arc<Cluster>, run: &Run) -> Result<Self, Failure> {
+        let machine = cluster.client_machine(MACHINE, &run.certificates);
+        let (cluster, conditions, dice) = (Arc::clone(cluster), run.conditions.clone(), run.dice.clone());
+        let options = ClientOptions { client_id: None, ..clients::options(&run.profile) };
+        let creating = machine.spawn(async move {
+            let (mut clients, mut tenants) = (Vec::new(), Vec::new());
+            for node in cluster.nodes() {
+                let client = Client::connect(vec![node.address.to_string()], options.clone()).await;
+                clients.push(client.expect("addresses and certificates are good"));
+            }
+            for number in 0..TENANTS {
+                let mut tenant = Tenant {
+                    number,
+                    cluster: Arc::clone(&cluster),
+                    conditions: conditions.clone(),
+                    dice: dice.clone(),
+                    clients: clients.clone(),
+                    name: format!("tenant{number}"),
+                    serial: i64::from(number) * 1000,
+                    current: None,
+                    dropped: Vec::new(),
+                    doubtful: BTreeSet::new(),
+                };
+                tenant.create(0).await?;
+                tenant.write(0).await?;
+                tenants.push(tenant);
+            }
+            Ok::<_, Failure>(tenants)
+        });
+        Ok(Self(machine, creating.await.expect("nobody kills the tenants")?))
+    }
+
+    pub(super) fn start(self) -> RunningTenants {
+        let (Self(machine, tenants), is_stopping) = (self, Arc::new(AtomicBool::new(false)));
+        let running =
+            tenants.into_iter().map(|tenant| machine.spawn(tenant.run(Arc::clone(&is_stopping)))).collect();
+        RunningTenants { machine, is_stopping, running }
+    }
+}
+
+impl RunningTenants {
+    pub(super) async fn finish(self, overseer: &Overseer) -> Result<(), Failure> {
+        self.is_stopping.store(true, Relaxed);
+        let (mut tenants, overseer) = (Vec::new(), overseer.clone());
+        for running in self.running {
+            tenants.push(running.await.expect("nobody kills the tenants")?);
+        }
+        let checking = self.machine.spawn(async move {
+            tenants[0].await_jobs(&overseer).await?;
+            for tenant in tenants {
+                tenant.verify().await?;
+            }
+            Ok(())
+        });
+        checking.await.expect("nobody kills the tenants")
+    }
+}
+
+impl Tenant {
+    fn below(&self, bound: usize) -> usize {
+        self.dice.below(Topic::Client, 100 + self.number, bound as u64) as usize
+    }
+
+    async fn run(mut self, is_stopping: Arc<AtomicBool>) -> Result<Self, Failure> {
+        for _ in (0..STEPS.end).take_while(|step| *step < STEPS.start || !is_stopping.load(Relaxed)) {
+            let [node, other] = [(); 2].map(|()| self.below(self.clients.len()));
+            match self.below(10) {
+                0..3 if self.current.is_some() => self.write(node).await?,
+                3..6 if self.current.is_some() => _ = self.read(node).await?,
+                6 if self.current.is_some() => self.erase(node).await?,
+                _ => self.administer(node, other).await?,
+            }
+            sleep(Duration::from_millis([0, 0, 20, 100, 400][self.below(5)])).await;
+        }
+        Ok(self)
+    }
+
+    /// Runs a command at one node, and then a statement at another, which may not have applied it.
+    async fn administer(&mut self, node: usize, other: usize) -> Result<(), Failure> {
+        if other != node && self.below(2) == 1 {
+            let (conditions, machine) = (self.conditions.clone(), self.cluster.nodes()[other].id);
+            conditions.slow_down(machine, "applier", Duration::from_millis(400));
+            madsim::task::spawn(async move {
+                sleep(Duration::from_millis(300)).await;
+                conditions.slow_down(machine, "applier", Duration::ZERO);
+            });
+        }
+        match (self.current.is_some(), self.below(6)) {
+            (true, 0..4) => self.drop_beside_a_write(node).await?,
+            (false, 0..=2) if !self.dropped.is_empty() => {
+                if self.command(node, "UNDROP DATABASE $name", "databases-undropped").await? {
+                    self.current = self.dropped.pop();
+                }
+            }
+            (_, 4) if !self.dropped.is_empty() => {
+                self.command(node, "PURGE DATABASE $name", "databases-purged").await?;
+                self.dropped.clear();
+            }
+            _ => self.create(node).await?,
+        }
+        if self.below(2) == 0 { self.write(other).await } else { self.read(other).await.map(drop) }
+    }
+
+    async fn create(&mut self, node: usize) -> Result<(), Failure> {
+        let (partitions, wait) = ([1, 1, 2, 3][self.below(4)], ["", "", "", "NOWAIT"][self.below(4)]);
+        let statement =
+            format!("CREATE OR REPLACE DATABASE $name OPTIONS {{partitions: {partitions}}} {wait}");
+        if self.command(node, &statement, "databases-created").await? {
+            self.dropped.extend(self.current.replace(Contents::default()));
+        }
+        Ok(())
+    }
+
+    async fn drop_beside_a_write(&mut self, node: usize) -> Result<(), Failure> {
+        let (write, writer, pause) =
+            (self.next_write(), self.below(self.clients.len()), self.below(30) as u64);
+        let writing = async {
+            sleep(Duration::from_millis(pause)).await;
+            self.send(writer, &write).await
+        };
+        let (dropped, written) = tokio::join!(self.send(node, "DROP DATABASE $name"), writing);
+        self.note_write(&written);
+        if self.on_command(dropped, "databases-dropped")? {
+            self.dropped.extend(self.current.take());
+        }
+        Ok(())
+    }
+
+    async fn command(
+        &mut self,
+        node: usize,
+        statement: &str,
+        situation: &'static str,
+    ) -> Result<bool, Failure> {
+        let result = self.send(node, statement).await;
+        self.on_command(result, situation)
+    }
+
+    /// Returns whether the command has succeeded.
+    fn on_command(
+        &mut self,
+        result: Result<Vec<i64>, ClusterError>,
+        situation: &'static str,
+    ) -> Result<bool, Failure> {
+        match result {
+            Ok(_) => {
+                self.cluster.note(situation, &self.name);
+                Ok(true)
+            }
+            Err(error) if matches!(error.code(), ErrorCode::Statement | ErrorCode::DatabaseNotFound) => {
+                Err(violation(
+                    Check::Linearizability,
+                    format!("a valid command for {} was refused: {error}", self.name),
+                ))
+            }
+            Err(error) => {
+                self.cluster.note("database-names-abandoned", &format!("{}: {error}", self.name));
+                self.serial += 1;
+                (self.name, self.current) = (format!("tenant{}x{}", self.number, self.serial), None);
+                self.dropped.clear();
+                self.doubtful.clear();
+                Ok(false)
+            }
+        }
+    }
+
+    /// Two nodes, so that a database of several partitions commits in two phases.
+    fn next_write(&mut self) -> String {
+        self.serial += 1;
+        format!(
+            "USE {} CREATE (:Head {{serial: {1}}})-[:TO]->(:Tail {{serial: {1}}})",
+            self.name, self.serial
+        )
+    }
+
+    fn note_write(&mut self, result: &Result<Vec<i64>, ClusterError>) {
+        match (result, &mut self.current) {
+            (Ok(_), Some(contents)) => _ = contents.present.insert(self.serial),
+            (Err(error), _) if error.code().effect() == Effect::Unknown => {
+                _ = self.doubtful.insert(self.serial)
+            }
+            _ => {}
+        }
+    }
+
+    async fn write(&mut self, node: usize) -> Result<(), Failure> {
+        let statement = self.next_write();
+        let result = self.send(node, &statement).await;
+        self.note_write(&result);
+        self.check_existence(&result, "tenant-writes")
+    }
+
+    async fn erase(&mut self, node: usize) -> Result<(), Failure> {
+        let Some(serial) = self.current.as_mut().and_then(|contents| contents.present.pop_first()) else {
+            return Ok(());
+        };
+        let statement = format!(
+            "USE {} MATCH (n {{serial: {serial}}}) WITH collect(n) AS both CALL db.erase(both) YIELD pending RETURN 0",
+            self.name
+        );
+        let result = self.send(node, &statement).await;
+        if let (Err(_), Some(contents)) = (&result, &mut self.current) {
+            contents.fading.insert(serial);
+        }
+        self.check_existence(&result, "tenant-erasures")
+    }
+
+    /// Returns whether the read was answered.
+    async fn read(&mut self, node: usize) -> Result<bool, Failure> {
+        let result = self
+            .send(node, &format!("USE {} MATCH (n) RETURN n.serial AS serial ORDER BY serial", self.name))
+            .await;
+        self.check_existence(&result, "tenant-reads")?;
+        let (Ok(mut seen), Some(contents)) = (result, &mut self.current) else { return Ok(false) };
+        seen.retain(|serial| !contents.fading.contains(serial));
+        contents.present.extend(self.doubtful.extract_if(.., |serial| seen.contains(serial)));
+        if !contents.present.iter().flat_map(|serial| [serial; 2]).eq(&seen) {
+            let what = format!(
+                "{} has {seen:?} at node {}, and not each of {:?} twice",
+                self.name,
+                node + 1,
+                contents.present
+            );
+            return Err(violation(Check::Linearizability, what));
+        }
+        Ok(true)
+    }
+
+    fn check_existence(
+        &self,
+        result: &Result<Vec<i64>, ClusterError>,
+        situation: &'static str,
+    ) -> Result<(), Failure> {
+        match (result.as_ref().map_err(ClusterError::code), self.current.is_some()) {
+            (Ok(_), true) => self.cluster.note(situation, &self.name),
+            (Ok(_), false) | (Err(ErrorCode::DatabaseNotFound), true) | (Err(ErrorCode::Statement), _) => {
+                let what = format!(
+                    "{} is {:?}, and one of the {situation} gave {result:?}",
+                    self.name, self.current
+                );
+                return Err(violation(Check::Linearizability, what));
+            }
+            (Err(_), false) => self.cluster.note("dropped-databases-refused", &self.name),
+            (Err(error), true) => self.cluster.tell("tenant", &format!("{}: {error}", self.name)),
+        }
+        Ok(())
+    }
+
+    /// Returns the integers of the first column.
+    async fn send(&self, node: usize, statement: &str) -> Result<Vec<i64>, ClusterError> {
+        self.cluster.tell("tenant", &format!("{} at node {}: {statement}", self.name, node + 1));
+        let parameters = Map::from([("name".into(), Value::String(self.name.as_str().into()))]);
+        let late = |_| ClusterError::new(ErrorCode::UnknownOutcome, "the tenant has stopped waiting");
+        let rows =
+            timeout(PATIENCE, self.clients[node].cypher(statement, &parameters)).await.map_err(late)??.rows;
+        Ok(rows.iter().map(|row| if let Value::Integer(number) = row[0] { number } else { -1 }).collect())
+    }
+
+    async fn await_jobs(&self, overseer: &Overseer) -> Result<(), Failure> {
+        let listing = "CALL dbms.databases() YIELD id, currentStatus WHERE id IS NOT NULL \
+                       RETURN CASE currentStatus WHEN 'online' THEN id ELSE -id END AS id \
+                       UNION CALL dbms.droppedDatabases() YIELD id RETURN id";
+        let began = Instant::now();
+        loop {
+            let (listed, held) = (
+                self.send(0, listing).await,
+                BTreeSet::from_iter(overseer.databases().iter().map(|id| i64::from(id.0))),
+            );
+            if listed.as_ref().is_ok_and(|listed| BTreeSet::from_iter(listed.iter().copied()) == held) {
+                return Ok(());
+            }
+            if began.elapsed() > WAIT_TIMEOUT {
+                let what = format!(
+                    "the databases are {listed:?}, unfinished ones negated, and the nodes hold {held:?}"
+                );
+                return Err(violation(Check::Liveness, what));
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    async fn verify(mut self) -> Result<(), Failure> {
+        if self.current.is_none()
+            && !self.dropped.is_empty()
+            && self.command(0, "UNDROP DATABASE $name", "databases-undropped").await?
+        {
+            self.current = self.dropped.pop();
+        }
+        if self.current.is_none() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        for node in 0..self.clients.len() {
+            while !self.read(node).await? {
+                if began.elapsed() > WAIT_TIMEOUT {
+                    return Err(violation(
+                        Check::Liveness,
+                        format!("{} cannot be read at node {}", self.name, node + 1),
+                    ));
+                }
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+        let client = self.clients[0]
+            .database(&self.name)
+            .await
+            .map_err(|error| violation(Check::Liveness, error.to_string()))?;
+        verdict::serves(&client).await?;
+        verdict::converges(&client).await?;
+        self.cluster.note("databases-verified", &self.name);
+        Ok(())
+    }
+}

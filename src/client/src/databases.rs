@@ -1,0 +1,37 @@
+//! Clients of the databases beside the default one.
+
+use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
+use kotoba_rpc::{
+    error::ClusterError,
+    net::database::{DatabaseRef, split_id},
+};
+
+use super::Client;
+
+impl Client {
+    /// A client of a database of the same cluster, with this one's options and credentials. It has its own connections and session.
+    ///
+    /// It is bound to the database and not to its name: after a drop it fails, even if the name is used again. The roles that it
+    /// grants and revokes are those in this database.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorCode::DatabaseNotFound`](kotoba_rpc::error::ErrorCode::DatabaseNotFound), also if the user has no role in it; or if no node answers.
+    pub async fn database(&self, name: &str) -> Result<Self, ClusterError> {
+        let of = |database: &DatabaseRef| {
+            let signature = self.shared.channels.signature.clone().with_database(database);
+            Self::unconnected(self.addresses_to_try(), self.shared.options.clone(), signature)
+        };
+        let named = DatabaseRef::name(name);
+        let config = of(&named)?.refresh().await?;
+        let id = split_id(&config.cluster_id).1;
+        // An earlier version ignores the header.
+        if (id == DatabaseId::DEFAULT) != name.eq_ignore_ascii_case(DEFAULT_NAME) || name.starts_with('#') {
+            return Err(named.not_found());
+        }
+        let client = of(&DatabaseRef::Id(id))?;
+        client.shared.database.get_or_init(|| name.to_ascii_lowercase());
+        client.routes().learn(&config);
+        Ok(client)
+    }
+}

@@ -1,0 +1,91 @@
+//! Database ids, and the Raft groups that belong to them.
+//!
+//! Within a database, groups have *local* ids: 0 is the control group, and `p + 1` is partition `p`. Log entries and rows hold only
+//! those. The map, the log and the store use *global* ids. For the default database both are equal.
+
+use core::fmt;
+
+use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
+use serde::{Deserialize, Serialize};
+
+use crate::raft::GroupId;
+
+/// Set in the global ids of all but the default database. The graph store uses the bit above it.
+const MARK: u32 = 1 << 30;
+const LOCAL_BITS: u32 = 9;
+const _: () = assert!(DATABASE_PARTITIONS_MAX < 1 << LOCAL_BITS);
+
+/// A database. Ids are never reused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct DatabaseId(pub u32);
+
+impl DatabaseId {
+    /// `neo4j`, whose control group is the meta group.
+    pub const DEFAULT: Self = Self(0);
+    pub(super) const MAX: Self = Self((MARK >> LOCAL_BITS) - 1);
+
+    /// The database of a global group id.
+    #[must_use]
+    pub const fn of(group: GroupId) -> Self {
+        if group.0 / MARK == 1 { Self((group.0 % MARK) >> LOCAL_BITS) } else { Self::DEFAULT }
+    }
+
+    #[must_use]
+    pub const fn is_default(self) -> bool {
+        self.0 == 0
+    }
+
+    /// The global id of a local one. An id that is out of range names no group, so never another database's.
+    #[must_use]
+    pub const fn group(self, local: GroupId) -> GroupId {
+        match self.0 {
+            0 if local.0 < MARK => local,
+            id if local.0 < 1 << LOCAL_BITS => GroupId(MARK | id << LOCAL_BITS | local.0),
+            _ => GroupId(MARK),
+        }
+    }
+
+    /// The global id of the control group.
+    #[must_use]
+    pub const fn control(self) -> GroupId {
+        self.group(GroupId::META)
+    }
+
+    /// The global ids of the control group and the partitions.
+    pub fn groups(self, partitions: u32) -> impl Iterator<Item = GroupId> {
+        (0..=partitions).map(move |local| self.group(GroupId(local)))
+    }
+}
+
+impl fmt::Display for DatabaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl GroupId {
+    /// The group's id within its database.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn local(self) -> Self {
+        if DatabaseId::of(self).is_default() { self } else { Self(self.0 % (1 << LOCAL_BITS)) }
+    }
+
+    /// Whether this is the meta group or another control group, and so no partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_control(self) -> bool {
+        self.local().0 == 0
+    }
+}
+
+/// Counts how often a database was sealed or unsealed. The highest epoch holds, so a delayed entry changes nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct SealEpoch(pub u64);
+
+impl SealEpoch {
+    #[must_use]
+    pub const fn is_sealed(self) -> bool {
+        self.0 % 2 == 1
+    }
+}

@@ -1,0 +1,100 @@
+//! Founds this node's replicas of a new database: the first state becomes durable in the store, then in the log, and then the replica runs.
+//!
+//! A founder without a trace in the log has promised nothing, so after a crash it begins these steps again.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use kotoba_consensus::{
+    placement::database::Directory,
+    raft::{GroupId, Input, Message, PeerId, ReplicaId, Restored},
+};
+use kotoba_storage::wal::Payload;
+
+use super::{Driver, HeldGroup, routes_of, watcher};
+use crate::{
+    handle::database::DatabaseState,
+    state::{applier::Job, machine::FOUNDING_LEVEL},
+};
+
+const VOTE_REQUESTS_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct Founding {
+    founders: BTreeMap<GroupId, Founder>,
+    /// Those that the applier does not have yet.
+    unsent: Vec<GroupId>,
+    /// Requests that came before their replica. Without them the first election would wait for a timeout.
+    vote_requests: BTreeMap<GroupId, (Option<PeerId>, Message)>,
+}
+
+struct Founder {
+    held: HeldGroup,
+    database: Arc<DatabaseState>,
+    first: Restored,
+}
+
+/// What a replica begins with, if it is a founder.
+pub(super) fn first_state(directory: &Directory, group: GroupId, id: ReplicaId) -> Option<Restored> {
+    Restored::founder(directory.founders(group, id)?.iter().copied()).ok()
+}
+
+impl Founding {
+    pub(super) fn contains(&self, group: GroupId) -> bool {
+        self.founders.contains_key(&group)
+    }
+
+    pub(super) fn add(&mut self, held: HeldGroup, database: Arc<DatabaseState>, first: Restored) {
+        self.unsent.push(held.group);
+        self.founders.insert(held.group, Founder { held, database, first });
+    }
+
+    pub(super) fn keep_vote_request(&mut self, sender: Option<PeerId>, group: GroupId, request: Message) {
+        self.vote_requests.insert(group, (sender, request));
+        if self.vote_requests.len() > VOTE_REQUESTS_MAX {
+            self.vote_requests.pop_first();
+        }
+    }
+}
+
+impl<V: Send + 'static> Driver<V> {
+    /// One job, so that the store is flushed once.
+    pub(super) fn submit_foundings(&mut self) {
+        if !self.founding.unsent.is_empty() {
+            self.applier.send(Job::Found(std::mem::take(&mut self.founding.unsent)));
+        }
+    }
+
+    /// The first state is durable in the store.
+    pub(super) fn on_founded(&mut self, group: GroupId, digest: u128) {
+        let Some(Founder { held, first, .. }) = self.founding.founders.get_mut(&group) else { return };
+        (held.applied, held.digest, held.level) = (first.applied, digest, FOUNDING_LEVEL);
+        let queued = self.replicas.queued_writes().len();
+        self.replicas.create(group, first);
+        self.show_writes(queued);
+    }
+
+    /// It is durable in the log too.
+    pub(super) fn on_created(&mut self, group: GroupId) {
+        let Some(Founder { held, database, first }) = self.founding.founders.remove(&group) else { return };
+        let (id, is_preferred) = (held.id, first.start.configuration.voters.first() == Some(&held.id));
+        self.hold(held, database);
+        if self.wanted(group) != Some(id) {
+            return self.end_replica(group);
+        }
+        let settings = self.settings.replica.settings(group, id);
+        self.replicas.begin(self.now, group, settings, first, routes_of(&self.meta, group));
+        watcher::set(self.replicas.node());
+        match self.founding.vote_requests.remove(&group) {
+            Some((sender, request)) => self.on_message(sender, group, request, Payload::None),
+            None if is_preferred => self.step_group(group, Input::Campaign),
+            None => {}
+        }
+    }
+
+    /// A founder's disk has failed. It is held like any failed replica, so that the status shows it.
+    pub(super) fn abandon_founding(&mut self, group: GroupId) {
+        if let Some(Founder { held, database, .. }) = self.founding.founders.remove(&group) {
+            self.hold(held, database);
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! What a node knows of one database: its timestamps, registers and fences, and whether it is in use.
+
+use std::sync::{
+    Arc, Mutex, MutexGuard, RwLock,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
+
+use kotoba_consensus::{
+    placement::{
+        MetaState, Register, Registers, TimeAnchors,
+        database::{ControlState, DatabaseId},
+    },
+    raft::{GroupId, Index, Term},
+};
+use kotoba_txn::{AppendCounts, Timestamp};
+use tokio::sync::{mpsc, watch};
+
+use super::timestamp_age::TimestampAge;
+
+/// New leaders of partitions, each of which needs a timestamp. The group ids are local.
+pub type TimestampsWanted = mpsc::UnboundedReceiver<(GroupId, Term)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// In use. The default database always is.
+    Active,
+    /// Its periodic tasks wait without a timer.
+    Idle,
+    /// The same, and clients are refused.
+    Dropped,
+    Purged,
+}
+
+#[derive(Debug)]
+pub struct DatabaseState {
+    pub id: DatabaseId,
+    pub name: Arc<str>,
+    pub(crate) partitions: u32,
+    /// The upper bound of the reserved timestamps. It only rises.
+    pub reserved: AtomicU64,
+    pub(crate) known: AtomicU64,
+    pub timestamp_age: TimestampAge,
+    anchors: RwLock<Arc<TimeAnchors>>,
+    /// The timestamp of the last erasure that this node has removed from its files.
+    pub scrubbed: AtomicU64,
+    /// The control group's registers, as far as they are known here. Their version only rises.
+    pub registers: watch::Sender<Arc<Registers>>,
+    pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
+    untaken: Mutex<Option<TimestampsWanted>>,
+    /// The highest fence that has held back a write here.
+    pub blocking_fence: watch::Sender<Index>,
+    /// A committed index of the control group, which a replica here may not know of yet.
+    pub(crate) barrier: AtomicU64,
+    /// Rises before one of its logs on this node grows, and when a replica fails.
+    pub append_epoch: AtomicU64,
+    append_counts: Mutex<AppendCounts>,
+    /// The cluster's state with this database's map.
+    view: Mutex<Option<Arc<MetaState>>>,
+    phase: watch::Sender<Phase>,
+    /// Follows `phase`, and is cheaper to read.
+    is_active: AtomicBool,
+    /// Since the last [`Self::hibernate_if_unused`].
+    was_used: AtomicBool,
+}
+
+impl DatabaseState {
+    pub(crate) fn new(id: DatabaseId, name: &str, partitions: u32) -> Arc<Self> {
+        let (timestamps_wanted, receiver) = mpsc::unbounded_channel();
+        Arc::new(Self {
+            id,
+            name: name.into(),
+            partitions,
+            reserved: 0.into(),
+            known: 0.into(),
+            timestamp_age: TimestampAge::default(),
+            anchors: RwLock::default(),
+            scrubbed: 0.into(),
+            registers: watch::Sender::default(),
+            timestamps_wanted,
+            untaken: Mutex::new(Some(receiver)),
+            blocking_fence: watch::Sender::default(),
+            barrier: 0.into(),
+            append_epoch: 0.into(),
+            append_counts: Mutex::default(),
+            view: Mutex::default(),
+            phase: watch::Sender::new(if id.is_default() { Phase::Active } else { Phase::Idle }),
+            is_active: id.is_default().into(),
+            was_used: id.is_default().into(),
+        })
+    }
+
+    /// Only the first call gets them: a database has one oracle and one coordinator on a node.
+    pub fn take_timestamps_wanted(&self) -> Option<TimestampsWanted> {
+        self.untaken.lock().expect("no holder of this lock panics").take()
+    }
+
+    pub(crate) fn advance_append_epoch(&self) {
+        self.append_epoch.fetch_add(1, Ordering::Release);
+    }
+
+    /// What the driver has appended to its partitions.
+    pub fn append_counts(&self) -> MutexGuard<'_, AppendCounts> {
+        self.append_counts.lock().expect("no holder of this lock panics")
+    }
+
+    /// The highest timestamp that this node knows to have been issued.
+    pub fn known(&self) -> Timestamp {
+        Timestamp(self.known.load(Ordering::Acquire))
+    }
+
+    /// Notes a timestamp from the oracle or a partition. A client's timestamp must not be trusted for this.
+    pub fn learn_timestamp(&self, timestamp: Timestamp) {
+        if timestamp > self.known() {
+            self.known.fetch_max(timestamp.0, Ordering::AcqRel);
+        }
+    }
+
+    pub fn registers(&self) -> Arc<Registers> {
+        Arc::clone(&self.registers.borrow())
+    }
+
+    pub fn anchors(&self) -> Arc<TimeAnchors> {
+        Arc::clone(&self.anchors.read().expect("no holder of this lock panics"))
+    }
+
+    /// Remembers registers that are committed, unless later ones are known.
+    pub fn learn_registers(&self, registers: &Registers) {
+        self.registers.send_if_modified(|known| {
+            let is_later = registers.version() > known.version();
+            if is_later {
+                if registers.get(Register::Catalogue) != known.get(Register::Catalogue) && known.version() > 0
+                {
+                    self.touch();
+                }
+                *known = Arc::new(registers.clone());
+            }
+            is_later
+        });
+    }
+
+    /// Remembers a committed state of the control group, unless a later one is known.
+    pub fn learn_control(&self, control: &ControlState) {
+        self.reserved.fetch_max(control.reserved, Ordering::AcqRel);
+        self.learn_registers(&control.registers);
+        let latest = |anchors: &TimeAnchors| anchors.as_slice().last().map(|anchor| anchor.timestamp);
+        let mut anchors = self.anchors.write().expect("no holder of this lock panics");
+        if latest(&control.anchors) > latest(&anchors) {
+            *anchors = Arc::new(control.anchors.clone());
+        }
+    }
+
+    /// The control group's state as far as it is known here.
+    pub fn control(&self) -> ControlState {
+        let (registers, anchors) =
+            (Arc::unwrap_or_clone(self.registers()), Arc::unwrap_or_clone(self.anchors()));
+        ControlState { reserved: self.reserved.load(Ordering::Acquire), registers, anchors }
+    }
+
+    pub(super) fn view_of(&self, meta: &MetaState) -> Arc<MetaState> {
+        let mut view = self.view.lock().expect("no holder of this lock panics");
+        view.take_if(|view| view.map.epoch < meta.map.epoch);
+        Arc::clone(view.get_or_insert_with(|| {
+            let (members, announced, zones) =
+                (meta.members.clone(), meta.announced.clone(), meta.zones.clone());
+            Arc::new(MetaState {
+                map: meta.map.of_database(self.id, self.partitions),
+                members,
+                announced,
+                zones,
+                ..*meta
+            })
+        }))
+    }
+
+    pub fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
+    }
+
+    /// Whether clients may use it.
+    pub fn is_open(&self) -> bool {
+        self.id.is_default() || matches!(self.phase(), Phase::Active | Phase::Idle)
+    }
+
+    /// Notes a use, which keeps its periodic tasks running.
+    pub fn touch(&self) {
+        if !self.was_used.load(Ordering::Relaxed) {
+            self.was_used.store(true, Ordering::Relaxed);
+            self.change_phase(|phase| (phase == Phase::Idle).then_some(Phase::Active));
+        }
+    }
+
+    pub fn hibernate_if_unused(&self) {
+        let is_unused = || !self.id.is_default() && !self.was_used.swap(false, Ordering::Relaxed);
+        self.change_phase(|phase| (phase == Phase::Active && is_unused()).then_some(Phase::Idle));
+    }
+
+    pub(super) fn change_phase(&self, next: impl FnOnce(Phase) -> Option<Phase>) {
+        self.phase.send_if_modified(|phase| {
+            let next = next(*phase).unwrap_or(*phase);
+            self.is_active.store(next == Phase::Active, Ordering::Relaxed);
+            std::mem::replace(phase, next) != next
+        });
+    }
+
+    /// Waits for a phase.
+    pub async fn until(&self, is_awaited: impl Fn(Phase) -> bool) {
+        if !is_awaited(self.phase()) {
+            // In a box: every idle task holds this future.
+            drop(Box::pin(self.phase.subscribe().wait_for(|phase| is_awaited(*phase))).await);
+        }
+    }
+
+    /// Periodic tasks wait here after each pause.
+    pub async fn active(&self) {
+        self.until(|phase| phase == Phase::Active).await;
+    }
+
+    /// Waits until clients may no longer use it.
+    pub async fn closed(&self) {
+        self.until(|phase| matches!(phase, Phase::Dropped | Phase::Purged)).await;
+    }
+}

@@ -1,0 +1,175 @@
+//! What a node knows and anyone may look at: hints, never decisions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{
+        Arc, RwLock,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
+};
+
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{
+    placement::{
+        MetaGroup, MetaState, Plan,
+        database::{DEFAULT_NAME, DatabaseId, Directory},
+        health::HealthView,
+    },
+    raft::{GroupMap, PeerId},
+};
+use kotoba_rpc::types::ClusterEvent;
+use kotoba_storage::wal::WalMetrics;
+use tokio::sync::{broadcast, watch};
+
+use super::{
+    GroupHint,
+    database::{DatabaseState, Phase},
+    disks::Disks,
+    flushes::FlushTimer,
+    metrics::Metrics,
+};
+
+pub struct Shared {
+    /// The meta group's state as applied here.
+    meta: RwLock<Arc<MetaState>>,
+    /// The members that are marked absent. Never older than `meta`, like the next two.
+    absent: RwLock<BTreeSet<PeerId>>,
+    pub directory: watch::Sender<Arc<Directory>>,
+    /// Those of the directory.
+    databases: RwLock<BTreeMap<DatabaseId, Arc<DatabaseState>>>,
+    /// The default database. Its registers also have the cluster's users and settings.
+    pub default_database: Arc<DatabaseState>,
+    /// The cluster's feature level, as far as it is known here. It only rises.
+    pub(crate) level: AtomicU32,
+    /// Per group, by its global id: who leads, as far as this node knows.
+    pub hints: RwLock<GroupMap<Arc<GroupHint>>>,
+    /// Figures of the log's writer.
+    pub log: Arc<WalMetrics>,
+    /// What is measured.
+    pub metrics: Metrics,
+    /// What subscribers are told.
+    pub events: broadcast::Sender<ClusterEvent>,
+    /// Changes whenever any group's role or leader does.
+    pub changes: watch::Sender<u64>,
+    /// There is no room on the disk.
+    pub disk_full: AtomicBool,
+    pub disks: Disks,
+    /// How long the log takes to flush.
+    pub(crate) flushes: FlushTimer,
+    /// Which members are sick.
+    pub health: watch::Sender<HealthView>,
+    /// The node is stopping: it sheds leaderships, and its health reports tell the peers.
+    pub draining: AtomicBool,
+    /// This node's number.
+    pub peer: PeerId,
+}
+
+impl Shared {
+    pub(crate) fn new(peer: PeerId, meta: MetaGroup, log: Arc<WalMetrics>, metrics: Metrics) -> Arc<Self> {
+        let shared = Self {
+            meta: RwLock::new(Arc::new(meta.state().clone())),
+            absent: RwLock::default(),
+            directory: watch::Sender::default(),
+            databases: RwLock::default(),
+            default_database: DatabaseState::new(
+                DatabaseId::DEFAULT,
+                DEFAULT_NAME,
+                meta.state().map.partition_count,
+            ),
+            level: 0.into(),
+            hints: RwLock::default(),
+            log,
+            metrics,
+            events: broadcast::channel(1024).0,
+            changes: watch::Sender::default(),
+            disk_full: false.into(),
+            disks: Disks::default(),
+            flushes: FlushTimer::default(),
+            health: watch::Sender::default(),
+            draining: false.into(),
+            peer,
+        };
+        shared.learn_meta(meta);
+        Arc::new(shared)
+    }
+
+    /// The cluster's feature level.
+    pub fn level(&self) -> FeatureLevel {
+        FeatureLevel::common(self.level.load(Ordering::Acquire))
+    }
+
+    /// The members, and the groups of all databases.
+    pub fn meta(&self) -> Arc<MetaState> {
+        Arc::clone(&self.meta.read().expect("no holder of this lock panics"))
+    }
+
+    /// The same with the directory of that moment.
+    pub fn meta_and_directory(&self) -> (Arc<MetaState>, Arc<Directory>) {
+        let meta = self.meta.read().expect("no holder of this lock panics");
+        (Arc::clone(&meta), self.directory())
+    }
+
+    pub fn directory(&self) -> Arc<Directory> {
+        Arc::clone(&self.directory.borrow())
+    }
+
+    /// `None`: it is purged, or not known yet.
+    pub fn database(&self, id: DatabaseId) -> Option<Arc<DatabaseState>> {
+        if id.is_default() {
+            return Some(Arc::clone(&self.default_database));
+        }
+        self.databases.read().expect("no holder of this lock panics").get(&id).cloned()
+    }
+
+    /// The members that are marked absent.
+    pub fn absent(&self) -> BTreeSet<PeerId> {
+        self.absent.read().expect("no holder of this lock panics").clone()
+    }
+
+    /// What should move next, where these members are absent.
+    pub fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
+        Plan::at_level(meta, absent, self.level())
+    }
+
+    /// Remembers what the meta group decided, and returns it, unless something later is known.
+    pub fn learn_meta(&self, meta: MetaGroup) -> Option<Arc<MetaState>> {
+        self.level.fetch_max(meta.level().number(), Ordering::AcqRel);
+        self.default_database.learn_control(meta.control());
+        let (absent, directory, meta) = (meta.absent().clone(), meta.directory(), meta.into_state());
+        let mut known = self.meta.write().expect("no holder of this lock panics");
+        if meta.map.epoch < known.map.epoch {
+            return None;
+        }
+        *self.absent.write().expect("no holder of this lock panics") = absent;
+        if directory.version() > self.directory().version() {
+            self.learn_directory(directory);
+        }
+        *known = Arc::new(meta);
+        Some(Arc::clone(&known))
+    }
+
+    fn learn_directory(&self, directory: Arc<Directory>) {
+        let mut databases = self.databases.write().expect("no holder of this lock panics");
+        for (_, state) in databases.extract_if(.., |id, _| directory.is_purged(*id)) {
+            state.change_phase(|_| Some(Phase::Purged));
+        }
+        for (id, database) in directory.iter() {
+            let state = databases
+                .entry(id)
+                .or_insert_with(|| DatabaseState::new(id, &database.name, database.partitions()));
+            state.change_phase(|phase| match database.epoch.is_sealed() {
+                true => Some(Phase::Dropped),
+                false => (phase == Phase::Dropped).then_some(Phase::Active),
+            });
+        }
+        drop(databases);
+        self.directory.send_replace(directory);
+    }
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared").field("peer", &self.peer).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,100 @@
+//! Databases as statements see them: the commands that change them, and the rows that list them.
+
+use crate::{
+    Error, IfExists,
+    users::Operand,
+    value::{DateTime, Map},
+};
+
+/// A command about databases. Names are as the user wrote them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DatabaseCommand<T = String> {
+    Create {
+        name: T,
+        if_exists: IfExists,
+        partitions: Option<u64>,
+        primaries: Option<u64>,
+        wait: Wait,
+    },
+    /// With `destroys` the drop cannot be undone.
+    Drop {
+        name: T,
+        if_exists: bool,
+        destroys: bool,
+        wait: Wait,
+    },
+    Undrop {
+        name: T,
+    },
+    Purge {
+        name: T,
+        if_exists: bool,
+    },
+    /// `GRANT ROLE` or `REVOKE ROLE` with `ON DATABASE`.
+    Roles {
+        is_granted: bool,
+        roles: Vec<T>,
+        databases: Vec<T>,
+        users: Vec<T>,
+    },
+}
+
+/// How long a command waits for its database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    Default,
+    Seconds(u64),
+    No,
+}
+
+/// A row of `SHOW DATABASES`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DatabaseInfo {
+    pub name: String,
+    pub id: Option<u32>,
+    pub status: &'static str,
+    pub is_default: bool,
+    pub partitions: Option<u32>,
+    /// The nodes with replicas.
+    pub nodes: Vec<String>,
+    /// Only a dropped database has it.
+    pub kept_until: Option<DateTime>,
+}
+
+/// A user's role in a database, or with `*` in all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoleGrant {
+    pub user: String,
+    pub role: String,
+    pub database: String,
+}
+
+impl DatabaseCommand<Operand> {
+    pub(crate) fn resolve(&self, parameters: &Map) -> Result<DatabaseCommand, Error> {
+        let all = |operands: &[Operand]| {
+            operands.iter().map(|operand| operand.value(parameters)).collect::<Result<_, _>>()
+        };
+        Ok(match *self {
+            Self::Create { ref name, if_exists, partitions, primaries, wait } => DatabaseCommand::Create {
+                name: name.value(parameters)?,
+                if_exists,
+                partitions,
+                primaries,
+                wait,
+            },
+            Self::Drop { ref name, if_exists, destroys, wait } => {
+                DatabaseCommand::Drop { name: name.value(parameters)?, if_exists, destroys, wait }
+            }
+            Self::Undrop { ref name } => DatabaseCommand::Undrop { name: name.value(parameters)? },
+            Self::Purge { ref name, if_exists } => {
+                DatabaseCommand::Purge { name: name.value(parameters)?, if_exists }
+            }
+            Self::Roles { is_granted, ref roles, ref databases, ref users } => DatabaseCommand::Roles {
+                is_granted,
+                roles: all(roles)?,
+                databases: all(databases)?,
+                users: all(users)?,
+            },
+        })
+    }
+}

@@ -1,0 +1,196 @@
+//! A node's databases: one [`TransactionManager`] for each, from its creation to its purge. `docs/databases.md` has the protocol.
+//!
+//! | module | role |
+//! |---|---|
+//! | `commands` | `CREATE DATABASE` and its like, and the lists |
+//! | `jobs` | changes the directory, and seals partitions |
+//! | `supervisor` | follows the directory, resumes jobs, and hibernates unused databases |
+
+mod commands;
+mod jobs;
+mod supervisor;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, Weak},
+};
+
+use futures_util::future::{BoxFuture, join};
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId, Directory, SYSTEM_NAME};
+use kotoba_node::{
+    routing::Router,
+    users::{Login, Users},
+};
+use kotoba_query::Pool;
+use kotoba_rpc::{error::ClusterError, net::database::DatabaseRef, types::Role};
+use kotoba_runtime::scheduler::Scheduler;
+use kotoba_search::IndexDirectory;
+
+use crate::{
+    NodeResources, StatementFiles, TransactionManager,
+    locks::resolver::coordinator_id,
+    peer_requests,
+    projection::ProjectionMemory,
+    random_bytes,
+    statement::planning::PlanCache,
+    supervision::{
+        budget::Budget,
+        registry::{Registry, watch_users},
+    },
+};
+
+#[derive(Debug)]
+pub struct Databases {
+    pub default: Arc<TransactionManager>,
+    others: Mutex<BTreeMap<DatabaseId, Arc<TransactionManager>>>,
+    resources: NodeResources,
+    /// The data directory. `None`: search indexes live in memory.
+    data_dir: Option<IndexDirectory>,
+    /// Held during a change of the directory, because concurrent ones would only make each other retry.
+    changing: tokio::sync::Mutex<()>,
+}
+
+impl Databases {
+    /// The folder of the data directory that has one for each further database.
+    pub const FOLDER: &str = "databases";
+
+    /// # Errors
+    ///
+    /// If the system provides no random bytes.
+    pub fn start(
+        router: &Arc<Router>,
+        budget: Budget,
+        scheduler: Arc<Scheduler>,
+        files: StatementFiles,
+        data_dir: Option<IndexDirectory>,
+    ) -> Result<Arc<Self>, ClusterError> {
+        let (nonce, pool, shared) =
+            (u64::from_le_bytes(random_bytes()?), Pool::new(budget.query_bytes), &router.handle.shared);
+        let resources = NodeResources {
+            nonce,
+            budget,
+            feed_pool: pool.child(),
+            search_pool: pool.child(),
+            pool,
+            projection_memory: Arc::new(ProjectionMemory::new(budget.projection_bytes)),
+            plans: Arc::new(PlanCache::new(budget.query_bytes / 16)),
+            scheduler,
+            files: Arc::new(files),
+            registry: Arc::new(Registry::new(shared.peer, coordinator_id(shared.peer, nonce))),
+            users: Users::new(shared),
+            drain: Arc::default(),
+        };
+        let databases = Arc::new_cyclic(|weak: &Weak<Self>| {
+            let indexes = index_directory(data_dir.as_ref(), DatabaseId::DEFAULT);
+            let default =
+                TransactionManager::start(Arc::clone(router), weak.clone(), resources.clone(), indexes);
+            Self {
+                default,
+                others: Mutex::default(),
+                resources,
+                data_dir,
+                changing: tokio::sync::Mutex::default(),
+            }
+        });
+        let default = || Arc::downgrade(&databases.default);
+        router.peers.set_call_handler(Arc::new(peer_requests::Server(default())));
+        kotoba_runtime::spawn(join(
+            watch_users(default()),
+            supervisor::run(Arc::downgrade(&databases), shared.directory.subscribe()),
+        ));
+        Ok(databases)
+    }
+
+    /// Where a database's own files are.
+    pub fn folder(data_dir: &Path, id: DatabaseId) -> PathBuf {
+        if id.is_default() { data_dir.to_owned() } else { data_dir.join(Self::FOLDER).join(id.to_string()) }
+    }
+
+    /// A database, dropped or not. `None`: it is purged, or not known here yet.
+    pub fn get(self: &Arc<Self>, id: DatabaseId) -> Option<Arc<TransactionManager>> {
+        if id.is_default() {
+            return Some(Arc::clone(&self.default));
+        }
+        let mut others = self.others();
+        if let Some(manager) = others.get(&id) {
+            return Some(Arc::clone(manager));
+        }
+        let (router, indexes) =
+            (self.default.router.of_database(id)?, index_directory(self.data_dir.as_ref(), id));
+        let manager =
+            TransactionManager::start(router, Arc::downgrade(self), self.resources.clone(), indexes);
+        Some(Arc::clone(others.entry(id).or_insert(manager)))
+    }
+
+    /// The database for another node's request.
+    pub fn for_peer(self: &Arc<Self>, id: DatabaseId) -> Result<Arc<TransactionManager>, ClusterError> {
+        self.get(id)
+            .ok_or_else(|| ClusterError::Unavailable(format!("database {id} is not known at this node")))
+    }
+
+    /// The database for a client's request. One in which the user has no role does not exist.
+    pub fn open<'a>(
+        self: &'a Arc<Self>,
+        named: &'a DatabaseRef,
+        login: &'a Login,
+    ) -> BoxFuture<'a, Result<Arc<TransactionManager>, ClusterError>> {
+        Box::pin(async move {
+            if let Some(manager) = self.find(named, login) {
+                return Ok(manager);
+            }
+            // The database or the role may be new.
+            if !mutant!(M443)
+                && let Err(error) = Box::pin(self.catch_up()).await
+                && self.default.router.handle.shared.level() >= FeatureLevel::COMMIT_IDS
+            {
+                return Err(error);
+            }
+            self.find(named, login).ok_or_else(|| named.not_found())
+        })
+    }
+
+    fn find(self: &Arc<Self>, named: &DatabaseRef, login: &Login) -> Option<Arc<TransactionManager>> {
+        let id = match named {
+            DatabaseRef::Name(name) if name == SYSTEM_NAME => DatabaseId::DEFAULT,
+            DatabaseRef::Name(name) => self.directory().named(name)?,
+            DatabaseRef::Id(id) => *id,
+        };
+        let manager =
+            self.get(id).filter(|manager| manager.database().is_open() && self.is_visible(id, login))?;
+        manager.database().touch();
+        Some(manager)
+    }
+
+    /// The databases that a user can read.
+    pub fn names(&self, login: &Login) -> Vec<String> {
+        let directory = self.directory();
+        let all = directory
+            .iter()
+            .map(|(id, database)| (id, &*database.name))
+            .chain([(DatabaseId::DEFAULT, DEFAULT_NAME)]);
+        let readable = all.filter(|(id, _)| {
+            directory.is_open(*id) && self.resources.users.allows_in(*id, login, Some(Role::Reader))
+        });
+        let mut names = Vec::from_iter(readable.map(|(_, name)| name.to_owned()));
+        names.sort_unstable();
+        names
+    }
+
+    fn is_visible(&self, id: DatabaseId, login: &Login) -> bool {
+        id.is_default() || self.resources.users.allows_in(id, login, Some(Role::Reader))
+    }
+
+    fn directory(&self) -> Arc<Directory> {
+        self.default.router.handle.shared.directory()
+    }
+
+    fn others(&self) -> MutexGuard<'_, BTreeMap<DatabaseId, Arc<TransactionManager>>> {
+        self.others.lock().expect("no holder of this lock panics")
+    }
+}
+
+fn index_directory(data_dir: Option<&IndexDirectory>, id: DatabaseId) -> Option<IndexDirectory> {
+    data_dir.map(|root| IndexDirectory { path: Databases::folder(&root.path, id).join("search"), ..*root })
+}

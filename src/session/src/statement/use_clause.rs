@@ -1,0 +1,84 @@
+//! `USE`: moves a transaction to another database before its first statement.
+
+use std::sync::Arc;
+
+use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
+use kotoba_isolation::errors::failure;
+use kotoba_query::{Error, Failure, Statement};
+use kotoba_rpc::{
+    net::database::DatabaseRef,
+    types::{Bookmark, Freshness, ReadLevel},
+};
+
+use super::options::BeginOptions;
+use crate::{
+    TransactionManager,
+    history::point_in_time::PointInTime,
+    supervision::activity::{Activity, Protocol},
+};
+
+impl TransactionManager {
+    /// The database of a statement that was sent to this one. `system` is the default database, for reading and administration.
+    pub(super) fn target<'a>(&'a self, statement: &'a Statement) -> &'a str {
+        match statement.database() {
+            Some(SYSTEM_NAME) => DEFAULT_NAME,
+            Some(name) => name,
+            // It may drop this database.
+            None if statement.is_administration() => DEFAULT_NAME,
+            None => &self.database().name,
+        }
+    }
+
+    /// Moves an activity to another database, and replaces its statement by the one with that database's plans.
+    pub(super) async fn switch(
+        &self,
+        activity: &Arc<Activity>,
+        terms: &mut BeginOptions,
+        statement: &mut Arc<Statement>,
+        text: &str,
+    ) -> Result<Arc<Self>, Error> {
+        if matches!(terms.as_of, Some(PointInTime::Position(_))) {
+            return Err(one_database("A timestamp or bookmark holds only in its own database").into());
+        }
+        // A client of the default database does not get here: released programs may write under both of its names.
+        if statement.database() == Some(SYSTEM_NAME)
+            && !statement.is_read_only()
+            && !statement.is_administration()
+        {
+            let message = "The statement writes, and the database system takes no data: use another one.";
+            return Err(
+                Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() }.into()
+            );
+        }
+        let (databases, named) =
+            (self.databases().map_err(failure)?, DatabaseRef::name(self.target(statement)));
+        let other = databases.open(&named, &activity.client.login).await.map_err(failure)?;
+        activity.move_to(other.database());
+        *statement = other.plans.parse(other.database().id, activity, text)?.0;
+        // The client's bookmark says nothing about that database.
+        terms.after = None;
+        if terms.level == ReadLevel::Session {
+            terms.level = ReadLevel::Strong;
+        }
+        Ok(other)
+    }
+
+    /// What a client of this database is told. Only Bolt's bookmarks name their database, so other clients get none from another.
+    pub(super) fn own_freshness(&self, activity: &Activity, mut freshness: Freshness) -> Freshness {
+        if activity.client.protocol != Protocol::Bolt && activity.database().id != self.database().id {
+            freshness.bookmark = Bookmark(self.router.known().0);
+        }
+        freshness
+    }
+}
+
+pub(super) fn one_database(problem: &str) -> Failure {
+    Failure {
+        code: Error::SEMANTIC,
+        message: format!("{problem}: open a session or a client for the other database."),
+    }
+}
+
+pub(super) fn second_database() -> Failure {
+    one_database("A transaction uses one database, and this statement is for another")
+}
