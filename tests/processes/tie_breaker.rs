@@ -37,6 +37,13 @@ async fn until_whole(cluster: &Cluster) {
         if votes == [2; 3] { Ok(()) } else { Err(format!("{members:?}")) }
     })
     .await;
+    // Those votes are of partitions only.
+    eventually("three voters in the meta group", WAIT_TIMEOUT, async || {
+        let rows = Vec::from_iter(cluster.status().await?.nodes.into_iter().filter_map(|node| node.meta));
+        let voters = rows.iter().filter(|row| row.replicas.len() == 3 && row.role != "learner").count();
+        if voters == 3 { Ok(()) } else { Err(format!("{rows:?}")) }
+    })
+    .await;
     for node in 0..=TIE {
         cluster.until_caught_up(node).await;
     }
