@@ -100,9 +100,9 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.measure("update by unique key, one client a node", UPDATE, 1).await?;
     stage.measure("update by unique key, 16 clients a node", UPDATE, 16).await?;
 
-    let (machine, client) = stage.clients[0].clone();
+    let clients = stage.clients.iter().map(|(_, client)| client.clone()).collect();
     let tenants =
-        machine.spawn(create_databases(client)).await.expect("nobody kills clients").map_err(broken)?;
+        machine.spawn(create_databases(clients)).await.expect("nobody kills clients").map_err(broken)?;
     stage.clients = tenants.into_iter().map(|tenant| (machine.clone(), tenant)).collect();
     stage.run_all(READ, 1).await?;
     stage.measure("lookup in 36 databases", READ, 1).await?;
@@ -110,7 +110,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
 }
 
 /// Returns a client at each database's leader.
-async fn create_databases(client: Client) -> Result<Vec<Client>, ClusterError> {
+async fn create_databases(clients: Vec<Client>) -> Result<Vec<Client>, ClusterError> {
     let (names, mut tenants) =
         (Vec::from_iter((0..DATABASES).map(|number| format!("db{number}"))), Vec::new());
     for name in &names {
@@ -119,12 +119,16 @@ async fn create_databases(client: Client) -> Result<Vec<Client>, ClusterError> {
             format!("USE {name} {UNIQUE}"),
             format!("USE {name} {CREATE}"),
         ] {
-            run(&client, &text, 0..1).await?;
+            run(&clients[0], &text, 0..1).await?;
         }
     }
     sleep(2 * IDLE).await;
     for name in &names {
-        let leader = client.database(name).await?.leader_of(PartitionId(0));
+        // A node without a replica may not know the leader.
+        let mut leader = None;
+        for client in &clients {
+            leader = leader.or(client.database(name).await?.leader_of(PartitionId(0)));
+        }
         tenants.push(
             Client::connect(Vec::from_iter(leader), ClientOptions::default()).await?.database(name).await?,
         );

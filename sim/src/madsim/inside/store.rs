@@ -81,7 +81,7 @@ impl AuditedStore {
             store,
             overseer,
             partitions,
-            has_databases: profile.databases,
+            has_databases: profile.databases || profile.scaling,
             has_weight,
             flush_every,
             flushes: Arc::default(),
