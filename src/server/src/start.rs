@@ -474,7 +474,7 @@ impl BringUp {
         let databases = Databases::start(&router, budget, scheduler, files, data_dir)?;
         let transactions = Arc::clone(&databases.default);
         self.services.open(Serving::new(router, own_session, views, queue.clone(), databases));
-        kotoba_runtime::spawn(self.services.clone().tend_files(self.config.data_dir.clone()));
+        kotoba_runtime::spawn(self.services.clone().clean_files(self.config.data_dir.clone()));
         Ok(Assembled { handle, queue, peers, driving, transactions })
     }
 

@@ -28,7 +28,7 @@ const BUDGETS_MAX: u64 = 4;
 /// ones would have to be filled with zeros.
 const ASKED_EVERY_BYTES: u64 = 4 << 20;
 
-/// An idle database is looked after in one of so many rounds.
+/// Housekeeping visits an idle database in one of so many rounds.
 const IDLE_ROUNDS: u32 = 64;
 
 /// When what was last done.
@@ -55,7 +55,7 @@ pub(super) struct Schedule {
 
 impl<V: Send + 'static> Driver<V> {
     pub(super) fn keep_house(&mut self) {
-        let groups = self.tended_groups();
+        let groups = self.groups_due();
         self.look_at_disk();
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
@@ -68,7 +68,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// The groups of this round, in order: those of active databases, those that another node should lead, and a few of the others.
-    fn tended_groups(&mut self) -> Vec<GroupId> {
+    fn groups_due(&mut self) -> Vec<GroupId> {
         self.housekeeping.round = (self.housekeeping.round + 1) % IDLE_ROUNDS;
         let is_due = |(group, state): &(&GroupId, &GroupState)| {
             state.database.is_active()

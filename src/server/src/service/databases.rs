@@ -90,7 +90,7 @@ impl Services {
     }
 
     /// Runs a scrubber for each database, and deletes the files of purged ones, until the node stops.
-    pub(crate) async fn tend_files(self, data_dir: PathBuf) {
+    pub(crate) async fn clean_files(self, data_dir: PathBuf) {
         let serving = self.opened().await;
         let (handle, turn) = (&serving.router.handle, Arc::default());
         let scrubber = |transactions| Scrubber {

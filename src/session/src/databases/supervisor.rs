@@ -25,7 +25,7 @@ const RETENTION_TICKS: u32 = 1800;
 
 pub(super) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
     if directory.wait_for(|directory| directory.version() > 0).await.is_ok() {
-        Box::pin(join(follow(&databases, directory), tend(&databases))).await;
+        Box::pin(join(follow(&databases, directory), run_timers(&databases))).await;
     }
 }
 
@@ -37,7 +37,7 @@ async fn follow(databases: &Weak<Databases>, mut changes: watch::Receiver<Arc<Di
     }
 }
 
-async fn tend(databases: &Weak<Databases>) -> Option<()> {
+async fn run_timers(databases: &Weak<Databases>) -> Option<()> {
     let mut jobs = BTreeMap::new();
     for tick in 1.. {
         sleep(TICK).await;
