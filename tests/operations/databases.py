@@ -46,6 +46,30 @@ class Tenants(Cluster):
             self.processes[node].kill()
             self.processes.pop(node).wait()
 
+    def succeeds(self, *words):
+        return subprocess.run([self.program, *words], capture_output=True).returncode == 0
+
+    def restore(self, backup):
+        own = ["--node-id=new", f"--address={self.addresses[0]}", f"--data-dir={self.directory}/from-{backup}"]
+        self.run("restore", self.directory / backup, *own)
+        self.processes[0] = self.spawn([self.program, *own, f"--bolt-address=127.0.0.1:{self.port + 6}"], backup, stdout=subprocess.DEVNULL)
+        self.until_up()
+
+    def play(self, *parts):
+        os.environ["KOTOBA_ENDPOINTS"] = ",".join(self.founders)
+        for node in range(NODES):
+            self.launch(node, self.program)
+        self.until_up()
+        for part in parts:
+            began = time.monotonic()
+            try:
+                part(self, self.driver())
+            except BaseException:
+                print(*self.logged("WARN")[-20:], *self.logged("ERROR")[-20:], sep="\n")
+                raise
+            print(f"{part.__name__}: {time.monotonic() - began:.1f} s", flush=True)
+        assert not self.logged("panicked")
+
     def files_with(self, text):
         return subprocess.run(["grep", "-rls", text, *(self.directory / f"n{node}" for node in range(NODES))], capture_output=True).stdout
 
@@ -246,10 +270,7 @@ def a_backup_and_a_recovery_have_one_database(cluster, driver):
     (folder / "plan").write_text(told.splitlines()[0])
     cluster.run("recover", "apply", "--plan", folder / "plan", "--confirm=nothing is missing", folder / "recovered")
     for backup in ["saved", "recovered"]:
-        own = ["--node-id=new", f"--address={cluster.addresses[0]}", f"--data-dir={folder}/from-{backup}"]
-        cluster.run("restore", folder / backup, *own)
-        cluster.processes[0] = cluster.spawn([cluster.program, *own, f"--bolt-address=127.0.0.1:{cluster.port + 6}"], backup, stdout=subprocess.DEVNULL)
-        cluster.until_up()
+        cluster.restore(backup)
         assert column(cluster.driver(user="bob"), None, COUNT) + column(cluster.driver(), None, "SHOW USERS") == [20, "bob", "root"]
         refused("ConstraintValidationFailed", column, cluster.driver(), None, "CREATE (:Account {i: 1})")
         cluster.kill(0)
@@ -257,11 +278,7 @@ def a_backup_and_a_recovery_have_one_database(cluster, driver):
 
 def main():
     with Tenants(arguments(__doc__).parse_args(), NODES) as cluster:
-        os.environ["KOTOBA_ENDPOINTS"] = ",".join(cluster.founders)
-        for node in range(NODES):
-            cluster.launch(node, cluster.program)
-        cluster.until_up()
-        for part in [
+        cluster.play(
             commands,
             every_node_serves_every_database,
             a_drop_can_be_undone,
@@ -271,15 +288,7 @@ def main():
             tenants_see_nothing_of_each_other,
             replicas_leave_with_their_node,
             a_backup_and_a_recovery_have_one_database,
-        ]:
-            began = time.monotonic()
-            try:
-                part(cluster, cluster.driver())
-            except BaseException:
-                print(*cluster.logged("WARN")[-20:], *cluster.logged("ERROR")[-20:], sep="\n")
-                raise
-            print(f"{part.__name__}: {time.monotonic() - began:.1f} s", flush=True)
-        assert not cluster.logged("panicked")
+        )
 
 
 if __name__ == "__main__":

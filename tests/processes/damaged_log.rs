@@ -28,8 +28,10 @@ const KEEPING: &str = "[store]\npersist_interval = \"1h\"\n";
 const WAITS: &str = "; not replaced yet: ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_without_its_state_is_replaced_as_soon_as_the_others_hold_everything() {
-    let mut cluster = start_keeping(3, 4).await;
+async fn below_level_10_a_replica_without_its_state_waits_for_the_others() {
+    let (mut cluster, settings) = (Cluster::prepare(3, 4), &format!("max_feature_level = 9\n{KEEPING}"));
+    (0..3).for_each(|node| cluster.launch_with_settings(node, settings));
+    cluster.until_serving().await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let damaged = counter.partition.0;
@@ -44,7 +46,7 @@ async fn a_replica_without_its_state_is_replaced_as_soon_as_the_others_hold_ever
     assert_eq!(cluster.terminate(victim).await, 0);
     cluster.kill(other);
     remove_state(&cluster.nodes[victim].data_dir.join("tables"), damaged);
-    cluster.launch(victim);
+    cluster.launch_with_settings(victim, settings);
 
     // One sound replica of three is no majority.
     let waits = until_faulted(&cluster, victim, &[Some(damaged)]).await;
@@ -58,7 +60,7 @@ async fn a_replica_without_its_state_is_replaced_as_soon_as_the_others_hold_ever
     assert_eq!(told.len(), 1, "{told:?}");
     assert!(told[0].contains(&format!("partition {damaged}")) && told[0].contains("; next: "), "{told:?}");
 
-    cluster.launch(other);
+    cluster.launch_with_settings(other, settings);
     cluster.until_serving().await;
     asked_itself_it_answers(&cluster, victim, &counter.cid, counter.partition.0).await;
     cluster.until_caught_up(victim).await;
@@ -69,9 +71,33 @@ async fn a_replica_without_its_state_is_replaced_as_soon_as_the_others_hold_ever
     cluster.kill(other);
     let client = cluster.client(Duration::from_secs(30)).await;
     client.execute(count_to(&counter.cid, 41), Some(counter.partition)).await.expect("it votes again");
-    cluster.launch(other);
+    cluster.launch_with_settings(other, settings);
     cluster.until_caught_up(other).await;
     cluster.check_digests().await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
+    let mut cluster = start_keeping(3, 1).await;
+    let imported = cluster.import_graph().await;
+    for node in 0..3 {
+        cluster.until_caught_up(node).await;
+    }
+    for (node, eighths) in [(0, 1..2), (1, 3..4)] {
+        assert_eq!(cluster.terminate(node).await, 0);
+        flip_bytes_of_the_largest(&cluster.nodes[node].data_dir.join("tables/1/tables"), eighths);
+    }
+    (0..2).for_each(|node| cluster.launch(node));
+    eventually("two repaired replicas", WAIT_TIMEOUT, async || {
+        // This reads every row.
+        cluster.command(&["verify"]).await;
+        let is_repaired = |node| cluster.log_of(node).contains("has the state of another one now");
+        (0..2).all(is_repaired).then_some(()).ok_or("not both".to_owned())
+    })
+    .await;
+    cluster.check_digests().await;
+    assert!(imported.is_subset(&cluster.export().await));
     cluster.finish();
 }
 
@@ -121,7 +147,6 @@ async fn a_replica_that_lost_its_state_is_replaced() {
     assert_eq!(replaced(&cluster, victim), 1);
     cluster.check_digests().await;
 
-    // Without its store the node knows only the first map, which does not name that new replica. It has voted all the same.
     assert_eq!(cluster.terminate(victim).await, 0);
     fs::remove_dir_all(cluster.nodes[victim].data_dir.join("tables")).expect("a directory of ours");
     cluster.launch(victim);

@@ -19,3 +19,23 @@ async fn a_client_stays_with_its_database_when_the_name_is_used_again() {
     assert_eq!(rows(&acme, "MATCH (n) RETURN n").await.len(), 9);
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repartitioning_and_a_branch_keep_history_and_constraints() {
+    let (cluster, client) = start_alone(2, "").await;
+    rows(&client, "CREATE CONSTRAINT FOR (a:A) REQUIRE a.i IS UNIQUE").await;
+    rows(&client, "UNWIND range(1, 50) AS i CREATE (:A {i: i})-[:R]->()").await;
+    rows(&client, "MATCH (a:A) WHERE a.i > 40 DETACH DELETE a").await;
+    let changes =
+        "CALL db.changes(0) YIELD timestamp, elementId, before, after RETURN * ORDER BY timestamp, elementId";
+    let before = rows(&client, changes).await;
+    assert_eq!(before.len(), 170);
+    rows(&client, "ALTER DATABASE neo4j SET OPTION partitions 3").await;
+    rows(&client, "CREATE DATABASE trial FROM neo4j OPTIONS {partitions: 1}").await;
+    for database in [client.database("trial").await.unwrap(), client] {
+        assert_eq!(rows(&database, changes).await, before);
+        assert_eq!(attempt(&database, "CREATE (:A {i: 1})").await.unwrap_err().code(), ErrorCode::Constraint);
+        rows(&database, "CREATE (:A {i: 50})").await;
+    }
+    cluster.finish();
+}

@@ -1,5 +1,5 @@
-//! The log shrinks to its bound whatever a follower lacks: one that is gone gets a snapshot when it is back, and one
-//! that is being sent it for long may need another one.
+//! The log shrinks to its bound whatever a follower lacks: one that is gone gets a snapshot when it is back, and
+//! writes are slowed down meanwhile.
 
 use std::{fs, time::Duration};
 
@@ -7,14 +7,14 @@ use kotoba_db_cluster::client::{Client, v1};
 use tokio::task::JoinSet;
 
 use crate::{
-    harness::{Cluster, rows},
+    harness::Cluster,
     texts::{self, TEXT_BYTES},
 };
 
 const MIB: u64 = 1 << 20;
 /// Followers that lag may keep far more of the log than fits into its budget.
 const SETTINGS: &str = "[raft]\nkeep_bytes = 1073741824\n[log]\nsegment_bytes = 4194304\ndisk_budget_bytes = 16777216\n[store]\npersist_interval = \"1s\"\n";
-/// The same, and a snapshot takes longer than what is written meanwhile.
+/// The same, and a snapshot takes longer than the writers need to fill the log.
 const SLOWLY: &str = "[network]\nsnapshot_bytes_per_second = 1048576\n";
 /// The state is 48 MiB.
 const TEXTS: u64 = 96;
@@ -83,9 +83,10 @@ async fn followers_keep_no_log_beyond_its_budget() {
     cluster.fill_log(&client, &deleted, GONE).await;
     cluster.launch_with_settings(2, &slowly);
     cluster.fill_log(&client, &deleted, SENT_THE_STATE).await;
-    let status = cluster.status_of(2).await.expect("it answers");
-    let own = status.nodes.iter().find(|node| node.id == cluster.nodes[2].id).expect("it is a member");
-    assert!(rows(own).any(|(_, row)| row.lag > 0), "it had the state too soon for this test");
+    assert!(
+        (0..2).any(|node| cluster.log_of(node).contains("writes are slowed down")),
+        "it had the state too soon for this test"
+    );
 
     for node in 0..2 {
         cluster.kill(node);

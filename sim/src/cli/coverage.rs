@@ -99,9 +99,16 @@ pub(super) fn thresholds(subject: &Subject, engine: Engine) -> Vec<(&'static str
                     .iter()
                     .filter(|_| subject.has_transactions())
                     .filter(is_drawn)
+                    .filter(|(name, _)| !subject.databases || !name.starts_with("rebuilds-"))
                     .map(|&(name, seeds)| (name, seeds * upgrade_factor)),
             );
-            table.extend(EXPECTED_OF_DATABASES.iter().filter(|_| subject.databases).map(|name| (*name, 20)));
+            table.extend(
+                EXPECTED_OF_DATABASES
+                    .iter()
+                    .filter(|_| subject.databases && !subject.has_transactions())
+                    .map(|name| (*name, 20)),
+            );
+            table.extend(subject.databases.then_some(("default-databases-repartitioned", 10)));
             table.extend(subject.upgrade.then_some(("levels-raised-among-faults", 10)));
             table.into_iter().map(|(name, seeds)| (name, seeds * MARGIN)).collect()
         }

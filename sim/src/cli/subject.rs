@@ -43,8 +43,8 @@ pub(super) struct Subject {
     #[arg(long)]
     #[serde(skip_serializing_if = "is_not_said")]
     pub(super) upgrade: bool,
-    /// With --engine madsim: tenants create, use and drop databases among the faults.
-    #[arg(long, conflicts_with_all = ["machine", "upgrade"])]
+    /// With --engine madsim: databases are created, copied and dropped among the faults.
+    #[arg(long, conflicts_with = "upgrade")]
     #[serde(skip_serializing_if = "is_not_said")]
     pub(super) databases: bool,
     /// Share of replication messages to drop beside all other faults, from 0 to 1 (`ReplicationConfig::failure_rate`).

@@ -126,7 +126,9 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 14] = [
 ];
 
 /// The same, of tenants.
-pub(crate) const EXPECTED_OF_DATABASES: [&str; 9] = [
+pub(crate) const EXPECTED_OF_DATABASES: [&str; 11] = [
+    "databases-branched",
+    "databases-repartitioned",
     "databases-created",
     "databases-dropped",
     "databases-purged",

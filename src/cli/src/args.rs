@@ -294,6 +294,8 @@ pub(super) enum Command {
     Backup(BackupArgs),
     /// Makes the data directory of a new cluster's first node from a backup.
     Restore(Box<RestoreArgs>),
+    /// Makes a new database of a running cluster from a backup.
+    Load(super::load::LoadArgs),
     /// Saves what is left of a cluster that lost a majority of its nodes for good.
     Recover {
         #[command(subcommand)]

@@ -15,6 +15,7 @@ use kotoba_graph::Cid;
 use kotoba_query::{self as query, Map, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
+    types::QueryOptions,
     wire::{errors, json::to_json},
 };
 use serde_json::Value as Json;
@@ -230,6 +231,8 @@ pub(super) async fn call<const N: usize>(
     parameters: [(&str, Value); N],
 ) -> Result<Json, ClusterError> {
     let parameters = Map::from_iter(parameters.map(|(name, value)| (name.into(), value)));
-    let Records { columns, rows, .. } = client.cypher(statement, &parameters).await?;
+    let (Records { columns, rows, .. }, notifications) =
+        client.cypher_with_notifications(statement, &parameters, QueryOptions::default()).await?;
+    notifications.iter().for_each(|line| output::message(line));
     Ok(columns.iter().map(ToString::to_string).zip(rows.iter().flatten().map(to_json)).collect())
 }

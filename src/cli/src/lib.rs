@@ -23,6 +23,7 @@ pub mod fuzzing;
 mod generate;
 mod history;
 mod import;
+mod load;
 mod logging;
 mod manual;
 mod member;
@@ -149,6 +150,7 @@ fn dispatch(command: Command) -> Running {
         Command::Retention(args) => Box::pin(history::retention(args)),
         Command::Erase(args) => Box::pin(history::erase(args)),
         Command::Backup(args) => Box::pin(backup::run(args)),
+        Command::Load(args) => Box::pin(load::run(args)),
         Command::Restore(args) => Box::pin(async move { restore::run(*args) }),
         Command::Recover { command } => Box::pin(async move { recover::run(command) }),
         Command::Generate(args) => Box::pin(async move { generate::run(args) }),

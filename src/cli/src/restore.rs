@@ -1,6 +1,6 @@
 //! `restore`: the first node of a new cluster, with everything that a backup holds.
 
-use std::{env, process::ExitCode};
+use std::{env, path::Path, process::ExitCode};
 
 use kotoba_graph::bulk::HistoryDigest;
 use kotoba_node::backup::{Backup, FirstNode, Manifest, Repartitioning, read_anchors};
@@ -13,11 +13,7 @@ use super::{args::RestoreArgs, backup::rewound, output, progress::Progress, sett
 
 pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let settings = Settings::gather(args.node, |name| env::var(name).ok())?;
-    let mut manifest = Manifest::read(&args.backup)?;
-    if let Some(when) = args.as_of {
-        let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
-        manifest = rewound(manifest, snapshot_of(moment.resolve(&read_anchors(&args.backup)?)?)?)?;
-    }
+    let manifest = manifest_at(&args.backup, args.as_of)?;
     let timestamp = manifest.timestamp().map(|timestamp| timestamp.0);
     let saved = manifest.partitions.len();
     let repartitioning = settings.partitions.filter(|wanted| *wanted as usize != saved);
@@ -59,4 +55,12 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
          empty data directories:  kotoba-cluster --node-id=… --address=… --peers={address}"
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// The manifest of a backup, as of a point in time.
+pub(super) fn manifest_at(dir: &Path, as_of: Option<String>) -> Result<Manifest, ClusterError> {
+    let manifest = Manifest::read(dir)?;
+    let Some(when) = as_of else { return Ok(manifest) };
+    let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
+    rewound(manifest, snapshot_of(moment.resolve(&read_anchors(dir)?)?)?)
 }

@@ -321,7 +321,7 @@ async fn digest(
             Err(error) => return Err(Silence::Refused(error)),
         };
         if began.elapsed() >= patience {
-            let what = format!("{last} in time");
+            let what = format!("{} in time", last.trim_end_matches(" in time"));
             return Err(Silence::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
         }
         sleep(POLL).await;

@@ -9,8 +9,9 @@ use std::{
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
 use kotoba_db_cluster_proto::v1::{
-    cluster_service_client::ClusterServiceClient, history_service_client::HistoryServiceClient,
-    transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
+    cluster_service_client::ClusterServiceClient, copy_service_client::CopyServiceClient,
+    history_service_client::HistoryServiceClient, transaction_service_client::TransactionServiceClient,
+    user_service_client::UserServiceClient,
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -88,6 +89,10 @@ impl Channels {
     pub(super) fn history(&self, address: &str) -> Result<HistoryServiceClient<Signed>, ClusterError> {
         Ok(HistoryServiceClient::new(self.channel(address)?)
             .max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX))
+    }
+
+    pub(super) fn copies(&self, address: &str) -> Result<CopyServiceClient<Signed>, ClusterError> {
+        Ok(CopyServiceClient::new(self.channel(address)?))
     }
 
     pub(super) fn users(&self, address: &str) -> Result<UserServiceClient<Signed>, ClusterError> {

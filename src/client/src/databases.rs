@@ -1,14 +1,54 @@
 //! Clients of the databases beside the default one.
 
 use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
+use kotoba_db_cluster_proto::v1::copy_service_client::CopyServiceClient;
 use kotoba_rpc::{
     error::ClusterError,
-    net::database::{DatabaseRef, split_id},
+    net::{
+        credentials::Signed,
+        database::{DatabaseRef, PARTITIONS_HEADER, split_id},
+    },
 };
 
-use super::Client;
+use super::{
+    Client,
+    backoff::Backoff,
+    failure::{self, Purpose},
+};
 
 impl Client {
+    /// Has a node refuse the request after a repartitioning.
+    pub(super) fn with_partition_count<M>(&self, mut request: tonic::Request<M>) -> tonic::Request<M> {
+        if let Some(count) = self.routes().first_count {
+            request.metadata_mut().insert(PARTITIONS_HEADER, count.into());
+        }
+        request
+    }
+
+    /// Makes an idempotent call of a load, at one node after the other.
+    #[doc(hidden)]
+    pub async fn call_load<T, F>(
+        &self,
+        call: impl Fn(CopyServiceClient<Signed>) -> F,
+    ) -> Result<T, ClusterError>
+    where
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    {
+        let (began, mut backoff) = (tokio::time::Instant::now(), Backoff::default());
+        loop {
+            let address = self.target(None);
+            match self.once(Purpose::Write, &address, call(self.shared.channels.copies(&address)?)).await {
+                Err(error)
+                    if failure::is_retryable(&error) && began.elapsed() < self.shared.options.deadline =>
+                {
+                    self.avoid(&address);
+                }
+                settled => return settled,
+            }
+            tokio::time::sleep(backoff.next()).await;
+        }
+    }
+
     /// A client of a database of the same cluster, with this one's options and credentials. It has its own connections and session.
     ///
     /// It is bound to the database and not to its name: after a drop it fails, even if the name is used again. The roles that it

@@ -236,7 +236,18 @@ impl Client {
         let (partition, options) = (partition.0, from.options());
         let kind = kind.map_or("", Kind::name).to_owned();
         let request = v1::ScanRequest { partition, resume, limit, options, kind, keys: Vec::new() };
-        self.ask(from.route(), call!(scan, request)).await
+        self.scan_page(from.route(), &request).await
+    }
+
+    async fn scan_page(
+        &self,
+        route: Option<PartitionId>,
+        request: &v1::ScanRequest,
+    ) -> Result<v1::ScanResponse, ClusterError> {
+        let call = |mut service: Service| async move {
+            service.scan(self.with_partition_count(tonic::Request::new(request.clone()))).await
+        };
+        self.ask(route, call).await
     }
 
     /// The living nodes of one partition that have one of these keys.
@@ -259,7 +270,7 @@ impl Client {
         };
         let (mut nodes, mut is_done) = (Vec::new(), keys.is_empty());
         while !is_done {
-            let page = self.ask(from.route(), call!(scan, request)).await?;
+            let page = self.scan_page(from.route(), &request).await?;
             // A node of an earlier version does not know the question.
             nodes.extend(page.entities.into_iter().filter(|node| keys.contains(&node.key)));
             (is_done, request.resume) = (page.done, page.resume);
@@ -397,7 +408,9 @@ impl Client {
     ) -> Result<tonic::Streaming<v1::BackupPart>, ClusterError> {
         let request = v1::BackupPartitionRequest { partition: partition.0 };
         let call = |mut service: Service| async move {
-            service.backup_partition(wire::backup::request(request, readable)).await
+            service
+                .backup_partition(self.with_partition_count(wire::backup::request(request, readable)))
+                .await
         };
         self.ask_node(address, &call).await
     }

@@ -19,6 +19,8 @@ pub(super) struct Routes {
     cluster_id: String,
     leaders: BTreeMap<u32, usize>,
     partition_count: u32,
+    /// The first count that a node has told. The caller may still go through those partitions.
+    pub(super) first_count: Option<u32>,
     epoch: u64,
 }
 
@@ -64,6 +66,7 @@ impl Routes {
         self.epoch = config.version;
         self.cluster_id.clone_from(&config.cluster_id);
         self.partition_count = config.partition_count;
+        self.first_count = self.first_count.or(Some(config.partition_count).filter(|count| *count > 0));
         let mut by_id = BTreeMap::new();
         for node in &config.nodes {
             if let Some(address) = address_of(node) {

@@ -88,11 +88,21 @@ impl Client {
         parameters: &Map,
         options: QueryOptions,
     ) -> Result<Records, ClusterError> {
+        self.cypher_with_notifications(statement, parameters, options).await.map(|(records, _)| records)
+    }
+
+    #[doc(hidden)]
+    pub async fn cypher_with_notifications(
+        &self,
+        statement: &str,
+        parameters: &Map,
+        options: QueryOptions,
+    ) -> Result<(Records, Vec<String>), ClusterError> {
         let (began, mut backoff) = (Instant::now(), Backoff::default());
         loop {
             let mut node = self.statements_with(options).await?;
             match node.query(statement, parameters).await {
-                Ok(records) => return Ok(records),
+                Ok(records) => return Ok((records, node.notifications().to_vec())),
                 Err(error) => node.await_retry(statement, error, began, &mut backoff).await?,
             }
         }

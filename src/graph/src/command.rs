@@ -37,6 +37,8 @@ pub(super) const KIND_HISTORY: u8 = 8;
 pub(super) const KIND_PREAMBLE: u8 = 9;
 /// See [`seal`](crate::seal).
 pub(super) const KIND_SEAL: u8 = 10;
+/// See [`copy`](crate::copy).
+pub(super) const KIND_COPY: u8 = 11;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;

@@ -147,10 +147,8 @@ impl Cut {
         }
         let stays = match (content::split_key(key), rows::table_of(key)) {
             (Some((_, index)), table) => {
-                // The tombstone of an erased entity stays: its edges need it, and it keeps the generation.
                 let item = VersionItem::parse(&value)?;
-                item.origin.is_some() && (table == Some(NODE) || ends_life(item.block))
-                    || !self.is_later(index, item.timestamp)
+                outlives_cut(table, &item) || !self.is_later(index, item.timestamp)
             }
             (None, Some(INTENT | HELD | RECORD)) => false,
             (None, Some(OUTCOME)) => !self.outcomes.contains(key),
@@ -161,6 +159,11 @@ impl Cut {
         };
         Ok(stays.then_some(value))
     }
+}
+
+/// The earliest remaining version of an erased node stays, and so does a tombstone: edges need them, and they keep the generation.
+pub(crate) fn outlives_cut(table: Option<u8>, item: &VersionItem<'_>) -> bool {
+    item.origin.is_some() && (table == Some(NODE) || ends_life(item.block))
 }
 
 /// A replica, however far behind, has its part of every multi-partition transaction below the returned timestamp.
@@ -226,7 +229,7 @@ enum LockedAt {
     Clock(Timestamp),
 }
 
-fn clock_before(view: &dyn ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
+pub(crate) fn clock_before(view: &dyn ReadView, group: GroupId, index: u64) -> Result<Timestamp, StoreError> {
     let (start, end) = (rows::key(group, CLOCK, &[]), rows::key(group, CLOCK, &[&index.to_be_bytes()]));
     let mut clock = Ok(Timestamp::ZERO);
     view.scan(&KeyRange { start, end: Some(end) }, Order::Descending, &mut |_, row| {

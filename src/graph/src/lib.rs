@@ -106,4 +106,6 @@ pub use self::{
     transaction::clock_of,
 };
 #[doc(hidden)]
+pub mod copy;
+#[doc(hidden)]
 pub mod seal;

@@ -10,10 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::database::SealEpoch,
-    raft::{GroupId, Index, Position, Term},
-};
+use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
 use kotoba_txn::{self as txn, Attempt, Timestamp};
 use serde::de::DeserializeOwned;
@@ -21,7 +18,10 @@ use serde::de::DeserializeOwned;
 use crate::{
     Cid, Kind,
     changes::{Activation, ChangeRow},
-    command::{Decoded, KIND_ADVANCE, KIND_DEFINE, KIND_EXTRAS, KIND_TERMS, VerifyId, split_prefix},
+    command::{
+        Decoded, KIND_ADVANCE, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, KIND_TERMS, VerifyId,
+        split_prefix,
+    },
     commit::{Author, Preamble},
     digest::{counts, row_sum},
     guard::{CommitHeader, Defined},
@@ -34,7 +34,7 @@ use crate::{
     overlay::Overlay,
     released,
     rows::{self, Applied, When},
-    seal,
+    seal::Seal,
     session::{Admission, Request, Sessions},
     single::{Extras, Report},
     stored::Sums,
@@ -77,7 +77,7 @@ pub struct GraphMachine {
     level: FeatureLevel,
     activation: Option<Activation>,
     horizon: Horizon,
-    seal: SealEpoch,
+    seal: Seal,
     /// See [`txn`](kotoba_txn).
     clock: Timestamp,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
@@ -164,7 +164,7 @@ impl GraphMachine {
             level,
             activation: level::activation_of(store, group)?,
             horizon: Horizon::of(store, group)?,
-            seal: seal::epoch_of(store, group)?,
+            seal: Seal::of(store, group)?,
             clock,
             locked,
             resolved: BTreeMap::new(),
@@ -219,8 +219,8 @@ impl GraphMachine {
 
     #[doc(hidden)]
     #[must_use]
-    pub fn is_sealed(&self) -> bool {
-        self.seal.is_sealed()
+    pub fn seal(&self) -> Seal {
+        self.seal
     }
 
     /// What came of the entries of transactions among those that were applied since the last call.
@@ -366,7 +366,7 @@ pub(super) struct Applying<'s> {
     pub(super) level: FeatureLevel,
     pub(super) activation: Option<Activation>,
     pub(super) horizon: &'s mut Horizon,
-    pub(super) seal: SealEpoch,
+    pub(super) seal: Seal,
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
     pub(super) locked: &'s mut u64,
@@ -418,8 +418,11 @@ impl Applying<'_> {
         if let Some(level) = level::of_entry(payload) {
             return self.raise(level);
         }
-        if let Some(epoch) = seal::of_entry(payload).filter(|_| self.level >= FeatureLevel::COMMIT_IDS) {
-            return self.raise_seal(epoch).map(|()| ApplyResult::Transaction(Ok(txn::Outcome::Done)));
+        if let Some((entry, [])) = split_prefix(KIND_COPY, payload).filter(|_| self.has_commit_ids()) {
+            return Ok(ApplyResult::Transaction(Ok(self.copy(sessions, entry)?)));
+        }
+        if let Some((seal, [])) = split_prefix(KIND_SEAL, payload).filter(|_| self.has_commit_ids()) {
+            return self.raise_seal(seal).map(|()| ApplyResult::Transaction(Ok(txn::Outcome::Done)));
         }
         if let (guard, []) = self.prefix(KIND_DEFINE, payload) {
             if self.is_sealed() {
@@ -430,6 +433,9 @@ impl Applying<'_> {
         if let Some((request, entry)) =
             HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
         {
+            if self.is_sealed() {
+                return Ok(ApplyResult::Nothing);
+            }
             // Every outcome is final: a late duplicate must not erase an entity that was created again.
             return self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry));
         }
@@ -492,7 +498,7 @@ impl Applying<'_> {
             return txn::apply(self, self.group.local(), entry).map(|_| ApplyResult::Nothing);
         };
         self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
-            this.on_terms(sessions, terms, entry)
+            if this.is_sealed() { this.wind_down(entry) } else { this.on_terms(sessions, terms, entry) }
         })
     }
 
@@ -510,7 +516,6 @@ impl Applying<'_> {
                 Ok(transaction::parse_outcome(&outcome).ok_or(StoreError::Damaged("an outcome"))?)
             }
             Admission::Answer(Err(refusal)) => Err(refusal),
-            Admission::New if self.is_sealed() => return Ok(ApplyResult::Nothing),
             Admission::New => {
                 let outcome = execute(self, sessions)?;
                 if is_final(&outcome) {

@@ -69,7 +69,7 @@ pub(crate) const RECORD: u8 = 0x35;
 pub(crate) const GUARD: u8 = 0x36;
 /// The names of the users who have written: see `commit`.
 pub(crate) const USER: u8 = 0x37;
-/// See [`seal`](crate::seal).
+/// The [seal](crate::seal), and the state of [copies](crate::copy). Backups have none of it.
 pub(crate) const SEAL: u8 = 0x38;
 
 /// Bytes of a key before what identifies the row.

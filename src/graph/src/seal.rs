@@ -1,49 +1,85 @@
-//! The seal of a dropped database's partition, from feature level 10.
+//! The seal of a partition that is being loaded, replaced or dropped, from feature level 10.
 //!
-//! A sealed partition still advances its clock, because its leader counts on that. Every other command has no effect and no outcome.
+//! A sealed partition refuses new locks and commits, and resolves those that it has. It still advances its clock, because its leader
+//! counts on that. Other commands have no effect and no outcome.
 
 use bytes::Bytes;
 use kotoba_consensus::{placement::database::SealEpoch, raft::GroupId};
 use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_txn::{self as txn, Outcome, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{KIND_SEAL, VERSION},
+    command::{self, KIND_SEAL},
     machine::Applying,
     rows,
+    transaction::Entry,
 };
 
-/// The log entry that brings a partition to an epoch, unless it has a later one.
-#[must_use]
-pub fn entry(epoch: SealEpoch) -> Bytes {
-    [&[VERSION, KIND_SEAL][..], &epoch.0.to_le_bytes()].concat().into()
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seal {
+    pub epoch: SealEpoch,
+    /// A sealed partition serves the snapshots below it. One that opens raises its clock to it.
+    pub timestamp: Timestamp,
 }
 
-pub(crate) fn of_entry(entry: &[u8]) -> Option<SealEpoch> {
-    parse(entry.strip_prefix(&[VERSION, KIND_SEAL])?)
-}
+impl Seal {
+    /// The log entry that gives a partition this seal, unless it has a later one.
+    pub fn entry(self) -> Bytes {
+        command::prefixed(KIND_SEAL, &self, &[])
+    }
 
-/// # Errors
-///
-/// If the store fails or the row is damaged.
-pub fn epoch_of(view: &dyn ReadView, group: GroupId) -> Result<SealEpoch, StoreError> {
-    let row = view.get(&rows::key(group, rows::SEAL, &[]))?;
-    row.map_or(Some(SealEpoch::default()), |row| parse(&row)).ok_or(StoreError::Damaged("a partition's seal"))
-}
+    /// # Errors
+    /// If the store fails or the row is damaged.
+    pub fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
+        let row = view.get(&Self::key(group))?;
+        row.map_or(Ok(Self::default()), |row| postcard::from_bytes(&row))
+            .map_err(|_| StoreError::Damaged("a partition's seal"))
+    }
 
-fn parse(bytes: &[u8]) -> Option<SealEpoch> {
-    Some(SealEpoch(u64::from_le_bytes(bytes.try_into().ok()?)))
+    /// The lowest snapshot that the partition does not serve.
+    pub const fn limit(self) -> Timestamp {
+        if self.epoch.is_sealed() { self.timestamp } else { Timestamp(u64::MAX) }
+    }
+
+    pub(crate) fn key(group: GroupId) -> Vec<u8> {
+        rows::key(group, rows::SEAL, &[])
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        postcard::to_allocvec(&self).expect("plain data always encodes")
+    }
 }
 
 impl Applying<'_> {
-    pub(crate) fn raise_seal(&mut self, epoch: SealEpoch) -> Result<(), StoreError> {
-        if epoch > self.seal {
-            self.seal = epoch;
-            self.overlay.replace(&rows::key(self.group, rows::SEAL, &[]), &epoch.0.to_le_bytes())?;
+    pub(crate) fn raise_seal(&mut self, seal: Seal) -> Result<(), StoreError> {
+        if seal.epoch <= self.seal.epoch {
+            return Ok(());
         }
-        Ok(())
+        // Readers may know that the partition is closed at its clock.
+        let timestamp = if seal.timestamp == Timestamp::ZERO {
+            seal.timestamp
+        } else {
+            seal.timestamp.max(self.clock.including())
+        };
+        self.seal = Seal { timestamp, ..seal };
+        self.overlay.replace(&Seal::key(self.group), &self.seal.encode())?;
+        self.end_load()?;
+        if seal.epoch.is_sealed() { Ok(()) } else { self.raise_clock(seal.timestamp) }
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
-        self.seal.is_sealed() && !mutant!(M440)
+        self.seal.epoch.is_sealed() && !mutant!(M440)
+    }
+
+    /// Applies a transaction's entry to a sealed partition.
+    pub(crate) fn wind_down(&mut self, entry: Entry) -> Result<Outcome, StoreError> {
+        match entry {
+            Entry::Commit { attempt, .. } => txn::apply(self, self.group.local(), Entry::Abort(attempt)),
+            Entry::Advance(_) | Entry::Abort(_) | Entry::Finish { .. } | Entry::Forget(_) => {
+                txn::apply(self, self.group.local(), entry)
+            }
+            _ => Ok(Outcome::Refused),
+        }
     }
 }

@@ -25,6 +25,7 @@ use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
 
 use crate::{
     command::{Fingerprint, RequestId},
+    copy::SessionCopy,
     digest::row_sum,
     outcome::GraphError,
     overlay::{Before, Overlay},
@@ -103,7 +104,7 @@ pub(super) struct SessionRow {
     pub(super) open_from: u64,
     pub(super) last_used: Index,
     pub(super) outcomes: u32,
-    client_id: String,
+    pub(super) client_id: String,
 }
 
 impl SessionRow {
@@ -303,6 +304,42 @@ impl Sessions {
         }
         self.outcome = outcome;
         self.note_change(client);
+    }
+
+    /// Adds what another partition knows of a client. The session then refuses every id that either has refused, and an id with two
+    /// outcomes expires. Returns false if there are too many clients.
+    pub(crate) fn merge(
+        &mut self,
+        overlay: &mut Overlay<'_>,
+        copy: &SessionCopy,
+        index: Index,
+    ) -> Result<bool, StoreError> {
+        let (group, client) = (self.group, client_key(&copy.client_id));
+        if !self.open(overlay, client)? {
+            if self.counters.sessions + 1 >= CLIENTS_MAX {
+                return Ok(false);
+            }
+            self.create(overlay, client, &copy.client_id)?;
+        }
+        self.cached += copy.outcomes.len();
+        let session = self.session(client);
+        session.row.last_used = index;
+        session.forget_below(group, overlay, RequestId(copy.open_from));
+        for (id, outcome) in &copy.outcomes {
+            let key = outcome_key(group, client, *id);
+            match session.window.lookup(*id) {
+                Lookup::New => session.window.insert(*id, overlay.put(&key, &[outcome], Before::Absent)),
+                Lookup::Duplicate(sum) if *sum != row_sum(&key, outcome) => {
+                    session.forget_below(group, overlay, RequestId(id.saturating_add(1)));
+                }
+                _ => {}
+            }
+        }
+        while session.window.outcomes().len() > SESSION_OUTCOMES_MAX {
+            session.forget_smallest(group, overlay);
+        }
+        self.note_change(client);
+        Ok(true)
     }
 
     /// Writes the rows of sessions that changed. Must be called before a batch ends.

@@ -119,14 +119,11 @@ pub fn export_compatible<V: ReadView>(
     readable: FeatureLevel,
 ) -> Result<Export<V>, StoreError> {
     let (omits_commits, mut omitted) = (readable < FeatureLevel::COMMIT_IDS, 0_u128);
-    if omits_commits {
-        _ = content::plain(&view, group, rows::USER..=rows::USER, None, &mut |key, row| {
-            omitted = omitted.wrapping_add(row_sum(key, row));
-            ControlFlow::Continue(())
-        })?;
-    }
-    let seal = rows::key(group, rows::SEAL, &[]);
-    omitted = omitted.wrapping_add(view.get(&seal)?.map_or(0, |row| row_sum(&seal, &row)));
+    let tables = if omits_commits { rows::USER } else { rows::SEAL }..=rows::SEAL;
+    _ = content::plain(&view, group, tables, None, &mut |key, row| {
+        omitted = omitted.wrapping_add(row_sum(key, row));
+        ControlFlow::Continue(())
+    })?;
     let stored = level::level_of(&view, group)?;
     let stored_row = level::row_with(stored, level::activation_of(&view, group)?);
     let (key, row) = (level::key(group), level::row(stored.partition_format()));

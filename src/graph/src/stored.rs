@@ -233,10 +233,14 @@ impl Stored {
     /// Gives an erased node the key of its first block back, when that is created again.
     pub(crate) fn restore_key(&mut self, group: GroupId, first: &[u8], rows: &mut impl Rows) {
         if let (None, Ok(Some(key))) = (&self.head.key, NodeBlock::key_of(first)) {
-            self.head.key = Some(key.to_owned());
-            self.key_rows(group).iter().for_each(|key| rows.set(key, &[], false));
-            self.write_head(rows, false);
+            self.set_key(group, key.to_owned(), rows);
         }
+    }
+
+    pub(crate) fn set_key(&mut self, group: GroupId, key: String, rows: &mut impl Rows) {
+        self.head.key = Some(key);
+        self.key_rows(group).iter().for_each(|key| rows.set(key, &[], false));
+        self.write_head(rows, false);
     }
 
     /// The CID of the current version.
@@ -433,8 +437,8 @@ impl Stored {
 #[derive(Debug)]
 pub(crate) struct Builder {
     group: GroupId,
-    last: Option<Stored>,
-    activation: Option<Activation>,
+    pub(crate) last: Option<Stored>,
+    pub(crate) activation: Option<Activation>,
     pub(crate) horizon: Horizon,
     pub(crate) sums: Sums,
 }
@@ -480,7 +484,19 @@ impl Builder {
     ) -> Result<(), StoreError> {
         let item = VersionItem::parse(row)?;
         let (when, block) = (item.when(index), row.slice_ref(item.block));
-        let Some(origin) = item.origin else { return self.take(key, when, block, rows) };
+        self.take_version(key, item.origin, when, block, rows)
+    }
+
+    /// Like [`Builder::take`], where the version may be the oldest that a truncated entity has left.
+    pub(crate) fn take_version(
+        &mut self,
+        key: &[u8],
+        origin: Option<Origin>,
+        when: When,
+        block: Bytes,
+        rows: &mut impl Rows,
+    ) -> Result<(), StoreError> {
+        let Some(origin) = origin else { return self.take(key, when, block, rows) };
         self.begin_truncated(key, origin, when, block, rows)?;
         self.log_change(when, None, rows);
         Ok(())

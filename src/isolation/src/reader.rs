@@ -204,6 +204,8 @@ pub async fn read(
                     until = transport.elapsed() + transport.timeout();
                     pending.push(read);
                 }
+                // A sealed partition: the transaction has to begin again.
+                Err(error) if error.code() == ErrorCode::Conflict => return Err(error),
                 Err(error) if error.is_transient() && transport.elapsed() < until => {
                     has_failed = true;
                     pending.push(read);

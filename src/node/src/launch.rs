@@ -37,6 +37,7 @@ use crate::{
     routing::{Router, Routing},
     state::{
         StoredReads, finish_installs, first_state, graph_dir, machine,
+        map_file::MapFile,
         snapshots::{SnapshotBuilder, SnapshotWorker},
         views::{KeptViews, VerifyViews},
         worker::{Worker, no_thread},
@@ -120,6 +121,7 @@ struct DiskState<S> {
     writer: WalWriter<OsDisk>,
     recovery: Recovery,
     held: Held,
+    map_file: MapFile,
     room: Arc<DiskSpaceMonitor>,
 }
 
@@ -139,7 +141,14 @@ impl<S: GraphStore> DiskState<S> {
         // A member with a full disk may be needed.
         room.use_reserve(first_state::is_there(data_dir)?);
         let disk = OsDisk::open(&log_dir)?.with_shared_reserve(room.floor());
-        let known = machine::stored_meta(&store)?;
+        let mut map_file = MapFile::new(data_dir);
+        let epoch = |meta: &MetaGroup| meta.state().map.epoch;
+        // A state that was fetched from another replica may be older than the file.
+        let stored_meta = || match (map_file.read(), machine::stored_meta(&store)) {
+            (Some(copy), Err(StoreError::Damaged(_))) => Ok(Some(copy)),
+            (copy, stored) => stored.map(|stored| copy.into_iter().chain(stored).max_by_key(epoch)),
+        };
+        let known = stored_meta()?;
         let living = known.as_ref().unwrap_or(&first).state().map.living_at(membership.peer);
         let living = living.map(|(group, _)| group).insert_all();
         let (mut writer, mut recovery) = WalWriter::open_with(disk, options, &living)?;
@@ -154,10 +163,14 @@ impl<S: GraphStore> DiskState<S> {
         let begun = first.state().map.living_at(membership.peer).insert_all();
         // One that has just joined was told a state that its own replica may not have arrived at.
         let is_as_late = |stored: &MetaGroup| stored.state().map.epoch >= first.state().map.epoch;
-        let last = machine::stored_meta(&store)?.filter(is_as_late).unwrap_or(first);
-        let held = Held { peer: membership.peer, begun, meta: last };
+        let last = stored_meta()?.filter(is_as_late);
+        last.iter()
+            .try_for_each(|last| map_file.update(last))
+            .map_err(|error| unwritable(data_dir, &error))?;
+        let held =
+            Held { peer: membership.peer, begun, is_map_latest: last.is_some(), meta: last.unwrap_or(first) };
         held.forget_ended(&store, &mut writer, &mut recovery)?;
-        Ok(Self { store, writer, recovery, held, room })
+        Ok(Self { store, writer, recovery, held, room, map_file })
     }
 }
 
@@ -167,7 +180,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
     }
 
     fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
-        let Self { store, mut writer, recovery, held, room } = *self;
+        let Self { store, mut writer, recovery, held, room, map_file } = *self;
         if let Some(torn) = &recovery.torn {
             kotoba_runtime::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
@@ -222,7 +235,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
 
         let views = Arc::new(KeptViews::default());
         let living = graph_dir::living_nodes(&tuning.store);
-        let applier = start_applier(&store, living, &views, &shared, &room, &event_sender)?;
+        let applier = start_applier(&store, living, map_file, &views, &shared, &room, &event_sender)?;
         let snapshots_dir = node.data_dir.join("snapshots");
         let mut worker =
             SnapshotWorker::open(snapshots_dir.clone(), reader, Box::new(snapshot_report(&event_sender)))
@@ -283,8 +296,14 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));
         let deadline = tuning.network.request_timeout;
-        let router =
-            Router::new(handle.clone(), Arc::clone(&routing), peers.clone(), channels, reads, deadline);
+        let router = Arc::new(Router::new(
+            handle.clone(),
+            Arc::clone(&routing),
+            peers.clone(),
+            channels,
+            reads,
+            deadline,
+        ));
         peers.set_forward_handler(Arc::new(ForwardedWrites::new(handle.clone(), Arc::clone(&routing))));
         peers.set_members_of(&handle.meta(), level);
         // One task, so that an idle node wakes once for both.

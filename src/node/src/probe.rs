@@ -43,6 +43,10 @@ pub enum Step {
     CatalogueChange,
     /// A partition is told of the constraints.
     ConstraintDefinition,
+    /// A repartitioning pauses and seals its source.
+    Pause,
+    /// A complete copy becomes its database's layout.
+    Switch,
 }
 
 impl Step {

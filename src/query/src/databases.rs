@@ -7,13 +7,21 @@ use crate::{
 };
 
 /// A command about databases. Names are as the user wrote them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum DatabaseCommand<T = String> {
     Create {
         name: T,
         if_exists: IfExists,
-        partitions: Option<u64>,
-        primaries: Option<u64>,
+        /// The database that it is a branch of.
+        source: Option<T>,
+        as_of: Option<crate::Value>,
+        options: Options,
+        wait: Wait,
+    },
+    Alter {
+        name: T,
+        if_exists: bool,
+        options: Options,
         wait: Wait,
     },
     /// With `destroys` the drop cannot be undone.
@@ -39,6 +47,16 @@ pub enum DatabaseCommand<T = String> {
     },
 }
 
+/// What `TOPOLOGY` and `OPTIONS` set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    pub partitions: Option<u64>,
+    pub primaries: Option<u64>,
+    pub secondaries: Option<u64>,
+    pub quota_mib: Option<u64>,
+    pub removes_quota: bool,
+}
+
 /// How long a command waits for its database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -53,6 +71,9 @@ pub struct DatabaseInfo {
     pub name: String,
     pub id: Option<u32>,
     pub status: &'static str,
+    pub message: String,
+    pub quota_mib: Option<u64>,
+    pub branch_of: Option<String>,
     pub is_default: bool,
     pub partitions: Option<u32>,
     /// The nodes with replicas.
@@ -70,18 +91,26 @@ pub struct RoleGrant {
 }
 
 impl DatabaseCommand<Operand> {
-    pub(crate) fn resolve(&self, parameters: &Map) -> Result<DatabaseCommand, Error> {
+    pub(crate) fn resolve(
+        &self,
+        parameters: &Map,
+        as_of: Option<crate::Value>,
+    ) -> Result<DatabaseCommand, Error> {
         let all = |operands: &[Operand]| {
             operands.iter().map(|operand| operand.value(parameters)).collect::<Result<_, _>>()
         };
         Ok(match *self {
-            Self::Create { ref name, if_exists, partitions, primaries, wait } => DatabaseCommand::Create {
+            Self::Create { ref name, if_exists, ref source, options, wait, .. } => DatabaseCommand::Create {
                 name: name.value(parameters)?,
                 if_exists,
-                partitions,
-                primaries,
+                source: source.as_ref().map(|source| source.value(parameters)).transpose()?,
+                as_of,
+                options,
                 wait,
             },
+            Self::Alter { ref name, if_exists, options, wait } => {
+                DatabaseCommand::Alter { name: name.value(parameters)?, if_exists, options, wait }
+            }
             Self::Drop { ref name, if_exists, destroys, wait } => {
                 DatabaseCommand::Drop { name: name.value(parameters)?, if_exists, destroys, wait }
             }

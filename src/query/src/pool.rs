@@ -14,20 +14,38 @@ pub struct Pool {
     total: Arc<AtomicUsize>,
     /// The part of the total that is held through a child pool.
     subtotal: Option<Arc<AtomicUsize>>,
+    tenant: Option<Arc<Tenant>>,
     bytes_max: usize,
+}
+
+/// One of the parties that share a pool fairly.
+#[derive(Debug)]
+struct Tenant {
+    held: Arc<AtomicUsize>,
+    /// Each of them has a reference.
+    all: Arc<()>,
 }
 
 impl Pool {
     /// One of so many bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { total: Arc::default(), subtotal: None, bytes_max }
+        Self { total: Arc::default(), subtotal: None, tenant: None, bytes_max }
     }
 
     /// The same budget, whose [`Pool::held_bytes`] counts only what is held through the child and its clones.
     #[must_use]
     pub fn child(&self) -> Self {
         Self { subtotal: Some(Arc::default()), ..self.clone() }
+    }
+
+    /// The same budget for another tenant. While there are several, each leaves a quarter of what the others have left. So a newcomer
+    /// finds room, and tenants that keep asking converge on equal shares (Choudhury and Hahne's dynamic threshold).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_new_tenant(&self) -> Self {
+        let all = self.tenant.as_ref().map(|tenant| Arc::clone(&tenant.all)).unwrap_or_default();
+        Self { tenant: Some(Arc::new(Tenant { held: Arc::default(), all })), ..self.clone() }
     }
 
     /// Bytes that are held now.
@@ -37,7 +55,9 @@ impl Pool {
     }
 
     fn counters(&self) -> impl Iterator<Item = &Arc<AtomicUsize>> {
-        std::iter::once(&self.total).chain(&self.subtotal)
+        std::iter::once(&self.total)
+            .chain(&self.subtotal)
+            .chain(self.tenant.as_ref().map(|tenant| &tenant.held))
     }
 }
 
@@ -64,8 +84,8 @@ impl Share {
     /// Records bytes that are allocated already, even beyond a limit. The error names that limit.
     pub fn hold(&mut self, bytes: usize) -> Result<(), String> {
         let others = self.pool.total.fetch_add(bytes, Relaxed);
-        self.pool.subtotal.iter().for_each(|subtotal| _ = subtotal.fetch_add(bytes, Relaxed));
         let verdict = self.check(bytes, others);
+        self.pool.counters().skip(1).for_each(|part| _ = part.fetch_add(bytes, Relaxed));
         self.bytes += bytes;
         verdict
     }
@@ -85,6 +105,21 @@ impl Share {
         if bytes > 0 && pool_bytes.saturating_add(bytes) > pool_max.saturating_add(overdraft) {
             let max = pool_max >> 20;
             return Err(format!("more than other statements have left of the {max} MiB that all share"));
+        }
+        if let Some(tenant) = self
+            .pool
+            .tenant
+            .as_ref()
+            .filter(|tenant| bytes > 0 && overdraft == 0 && Arc::strong_count(&tenant.all) > 1)
+        {
+            let held = tenant.held.load(Relaxed);
+            let share = pool_max.saturating_sub(pool_bytes.saturating_sub(held)) / 4 * 3;
+            if held.saturating_add(bytes) > share {
+                return Err(format!(
+                    "more than other statements have left of the {} MiB that their database may take now",
+                    share >> 20
+                ));
+            }
         }
         Ok(())
     }
@@ -106,6 +141,17 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tenant_leaves_room_only_if_there_is_another() {
+        let first = Pool::new(64 << 20).for_new_tenant();
+        let share = |pool: &Pool| Share::new(pool.clone(), "one", usize::MAX);
+        assert_eq!(share(&first).try_hold(64 << 20), Ok(()));
+        let [mut greedy, mut late] = [&first, &first.for_new_tenant()].map(share);
+        assert_eq!(greedy.try_hold(48 << 20), Ok(()));
+        assert!(greedy.try_hold(1).is_err());
+        assert_eq!(late.try_hold(12 << 20), Ok(()));
+    }
 
     #[test]
     fn a_small_holder_is_served_by_a_full_pool() {

@@ -192,9 +192,6 @@ impl Statement {
         if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.is_administration()) {
             graph.change_users(command.resolve(&parameters)?).await?;
         }
-        if let Some(command) = self.bound.database_command.as_ref().filter(|_| self.is_administration()) {
-            graph.change_databases(command.resolve(&parameters)?).await?;
-        }
         let schema = graph.schema().await?;
         let BoundStatement { plan, levels, width, .. } = &*self.bound;
         let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
@@ -226,9 +223,16 @@ impl Statement {
             graph.expect_changes();
         }
         let mut session = ExecutionContext { run: Run::new(context, parameters, *width, meter)?, graph };
-        if let Some(moment) = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain) {
-            let moment =
-                stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))?;
+        let moment = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain);
+        let moment = moment
+            .map(|moment| {
+                stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))
+            })
+            .transpose()?;
+        if let Some(command) = self.bound.database_command.as_ref().filter(|_| self.is_administration()) {
+            let command = command.resolve(&session.run.parameters, moment)?;
+            session.graph.change_databases(command).await?;
+        } else if let Some(moment) = moment {
             Box::pin(session.graph.read_as_of(&moment)).await?;
         } else if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
             session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;

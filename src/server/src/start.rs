@@ -475,6 +475,7 @@ impl BringUp {
         let transactions = Arc::clone(&databases.default);
         self.services.open(Serving::new(router, own_session, views, queue.clone(), databases));
         kotoba_runtime::spawn(self.services.clone().clean_files(self.config.data_dir.clone()));
+        kotoba_runtime::spawn(self.services.clone().repair_states(self.config.data_dir.clone()));
         Ok(Assembled { handle, queue, peers, driving, transactions })
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::database::DatabaseId,
+    placement::database::LayoutId,
     raft::{Index, PeerId},
 };
 use kotoba_node::{peers::ForwardError, routing::Router};
@@ -56,8 +56,8 @@ pub(super) enum Call {
     },
     /// Asks for the node's term in the meta group, from feature level 10.
     Term,
-    /// Precedes a call for a database other than the default one.
-    Database(DatabaseId),
+    /// Precedes a call for a layout other than that of the genesis.
+    Layout(LayoutId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -89,9 +89,9 @@ pub(super) async fn send(
     if router.handle.shared.level() < FeatureLevel::CHANGE_ROWS {
         return Ok(None);
     }
-    let request = match router.handle.database.id {
-        DatabaseId::DEFAULT => postcard::to_allocvec(&call()),
-        id => postcard::to_allocvec(&(Call::Database(id), call())),
+    let request = match router.handle.layout.id {
+        LayoutId::GENESIS => postcard::to_allocvec(&call()),
+        id => postcard::to_allocvec(&(Call::Layout(id), call())),
     };
     let request = request.expect("plain data always encodes");
     if request.len() > REQUEST_BYTES_MAX {

@@ -52,7 +52,7 @@ use kotoba_isolation::{
     shared_snapshot::SharedSnapshot,
 };
 use kotoba_node::{
-    handle::database::DatabaseState,
+    handle::{Lifetime, database::DatabaseState, layout::LayoutState},
     probe::{self, Event},
     routing::Router,
     users::{Login, Users},
@@ -100,7 +100,7 @@ pub struct StatementFiles {
     pub csv: Option<Arc<dyn CsvFiles>>,
 }
 
-/// Begins, supervises and commits the transactions that a node coordinates in one database.
+/// Begins, supervises and commits the transactions that a node coordinates in one layout of a database.
 #[derive(Debug)]
 pub struct TransactionManager {
     pub router: Arc<Router>,
@@ -160,9 +160,11 @@ struct NodeResources {
 }
 
 impl TransactionManager {
-    /// Starts the coordinator, and the background tasks for the partitions that this node leads.
+    /// Starts the coordinator, and the background tasks for the partitions that this node leads. A later layout shares the
+    /// oracle and the memory of its `home`.
     fn start(
         router: Arc<Router>,
+        home: Option<&Self>,
         databases: Weak<Databases>,
         resources: NodeResources,
         index_directory: Option<IndexDirectory>,
@@ -182,10 +184,22 @@ impl TransactionManager {
             drain,
         } = resources;
         let database = Arc::clone(&router.handle.database);
-        let own = locks::resolver::coordinator_id(router.peer(), nonce ^ u64::from(database.id.0) << 32);
+        let own = locks::resolver::coordinator_id(
+            router.peer(),
+            nonce ^ u64::from(router.handle.layout.id.0) << 32,
+        );
+        let pool = match home {
+            Some(home) => home.pool.clone(),
+            None if database.id.is_default() => pool,
+            None => pool.for_new_tenant(),
+        };
         let (window, locks, cleanup_schedule) = (Arc::default(), Arc::default(), Arc::default());
-        let timestamps =
-            Arc::new(TimestampClient::new(Arc::clone(&router), Arc::clone(&window), Arc::clone(&locks)));
+        let timestamps = Arc::new(TimestampClient::new(
+            Arc::clone(&router),
+            home.map(|home| &*home.timestamps),
+            Arc::clone(&window),
+            Arc::clone(&locks),
+        ));
         let registers = Arc::new(RegisterClient::new(Arc::clone(&router), Arc::clone(&timestamps)));
         let proposer = Arc::new(Proposer::new(Arc::clone(&router)));
         let reads = Arc::new(ReadService::new(
@@ -258,15 +272,19 @@ impl TransactionManager {
     fn spawn_tasks(self: &Arc<Self>, index_directory: Option<IndexDirectory>) {
         let (handle, weak) = (&self.router.handle, || Arc::downgrade(self));
         let database = || Arc::clone(&handle.database);
-        let wanted = handle.database.take_timestamps_wanted().expect("a database has one manager on a node");
-        handle.spawn(timestamp::client::provide(Arc::downgrade(&self.timestamps), wanted));
+        let wanted = handle.layout.take_timestamps_wanted().expect("a layout has one manager on a node");
+        handle.spawn_for(
+            Lifetime::Layout,
+            Box::pin(timestamp::client::provide(Arc::downgrade(&self.timestamps), wanted)),
+        );
         let (hooks, asked) = mpsc::unbounded_channel();
         self.router.hooks.get_or_init(|| hooks);
         handle.spawn(commit::single_writes::run(weak(), asked));
         handle.spawn(schema::catalogue::keep(weak(), database()));
-        match handle.database.id.is_default() {
-            true => handle.spawn(timestamp::learner::keep_level(weak())),
-            false => handle.spawn(schema::control::follow(weak(), database())),
+        if handle.layout.id.is_genesis() {
+            handle.spawn_for(Lifetime::Database, Box::pin(timestamp::learner::keep_level(weak())));
+        } else if handle.layout.is_home() {
+            handle.spawn_for(Lifetime::Database, Box::pin(schema::control::follow(weak(), database())));
         }
         handle.spawn(locks::cleanup::run(Arc::downgrade(&self.intents), database()));
         ProjectionService::start(self);
@@ -280,6 +298,10 @@ impl TransactionManager {
 
     pub fn database(&self) -> &Arc<DatabaseState> {
         &self.router.handle.database
+    }
+
+    pub fn layout(&self) -> &Arc<LayoutState> {
+        &self.router.handle.layout
     }
 
     /// All databases of this node.

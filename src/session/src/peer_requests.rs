@@ -54,7 +54,7 @@ fn decode(
     request: &[u8],
 ) -> Result<(Arc<TransactionManager>, Call), ClusterError> {
     match postcard::take_from_bytes(request).map_err(|_| unreadable())? {
-        (Call::Database(id), rest) => {
+        (Call::Layout(id), rest) => {
             Ok((default.databases()?.for_peer(id)?, postcard::from_bytes(rest).map_err(|_| unreadable())?))
         }
         (call, _) => Ok((default, call)),
@@ -116,7 +116,7 @@ impl TransactionManager {
     async fn serve_call(self: &Arc<Self>, call: Call) -> Result<Reply, ClusterError> {
         let memory = || self.reads.response_memory(bound!(READ_MEMORY_BYTES_MAX, 2048));
         match call {
-            Call::Database(_) => Err(unreadable()),
+            Call::Layout(_) => Err(unreadable()),
             Call::FanOut(request) => self.reads.serve_fan_out(request, &memory()).await.map(Reply::FanOut),
             Call::Timestamp { is_for_leader, registers_version } => {
                 let requester = if is_for_leader { Requester::Leader } else { Requester::Reader };

@@ -16,6 +16,7 @@ pub(super) enum Workload {
     MadsimOperations,
     MadsimOneNode,
     MadsimDatabases,
+    MadsimRepartitioning,
     MadsimUpgrade,
 }
 
@@ -51,7 +52,7 @@ pub(super) fn shares(layer: Layer) -> &'static [Share] {
         Layer::Transactions => {
             &[(World(Transactions), 25), (MadsimTransactions, 45), (MadsimOneNode, 22), (MadsimUpgrade, 8)]
         }
-        Layer::Databases => &[(Workload::MadsimDatabases, 100)],
+        Layer::Databases => &[(Workload::MadsimDatabases, 100), (Workload::MadsimRepartitioning, 100)],
         Layer::Node => &[
             (MadsimTransactions, 33),
             (MadsimOperations, 20),
@@ -71,6 +72,7 @@ impl Workload {
             Self::MadsimOneNode,
             Self::MadsimUpgrade,
             Self::MadsimDatabases,
+            Self::MadsimRepartitioning,
         ];
         MachineName::value_variants().iter().copied().map(Self::World).chain(madsim)
     }
@@ -83,6 +85,7 @@ impl Workload {
             Self::MadsimOneNode => "madsim-one-node",
             Self::MadsimUpgrade => "madsim-upgrade",
             Self::MadsimDatabases => "madsim-databases",
+            Self::MadsimRepartitioning => "madsim-repartitioning",
         }
     }
 
@@ -95,7 +98,10 @@ impl Workload {
         match self {
             Self::World(machine) => machine,
             Self::MadsimOperations | Self::MadsimDatabases => MachineName::Registers,
-            Self::MadsimTransactions | Self::MadsimOneNode | Self::MadsimUpgrade => MachineName::Transactions,
+            Self::MadsimTransactions
+            | Self::MadsimOneNode
+            | Self::MadsimUpgrade
+            | Self::MadsimRepartitioning => MachineName::Transactions,
         }
     }
 
@@ -105,7 +111,7 @@ impl Workload {
             machine: Some(self.machine()).filter(|machine| *machine != MachineName::default()),
             one_node: self == Self::MadsimOneNode,
             upgrade: self == Self::MadsimUpgrade,
-            databases: self == Self::MadsimDatabases,
+            databases: matches!(self, Self::MadsimDatabases | Self::MadsimRepartitioning),
             ..Subject::default()
         }
     }

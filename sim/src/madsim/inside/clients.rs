@@ -295,7 +295,7 @@ impl One {
         let at = self.register();
         let Register { cid, partition } = self.registers[at].clone();
         let value = format!("c{}-{}", self.number, self.serial);
-        let begun = self.begin(partition);
+        let begun = self.begin(self.log_of(at));
         let outcome = client.execute(update(&cid, &value), Some(partition)).await;
         let ask = Ask::Write { register: at as u64, value };
         match (fate_of(&outcome), outcome) {
@@ -309,14 +309,14 @@ impl One {
         let at = self.register();
         let Register { cid, partition } = self.registers[at].clone();
         let min_index = match consistency {
-            v1::Consistency::Session => self.seen.get(&partition).copied().unwrap_or_default(),
+            v1::Consistency::Session => self.seen.get(&self.log_of(at)).copied().unwrap_or_default(),
             v1::Consistency::Strong | v1::Consistency::Eventual => 0,
         };
         // Every second one, where any may.
         let leased = self.profile.shared.leased_reads > 0 && self.serial.is_multiple_of(2);
         let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
         let from = ReadFrom { partition: Some(partition), min_index, mode, ..ReadFrom::with(consistency) };
-        let begun = self.begin(partition);
+        let begun = self.begin(self.log_of(at));
         let ask = Ask::Read { register: at as u64 };
         match client.entity_at(&cid, from).await {
             Ok((found, index)) => {
@@ -328,6 +328,15 @@ impl One {
                 }
             }
             Err(_) => lock(&self.book).unanswered += 1,
+        }
+    }
+
+    /// Across a repartitioning, log indexes are comparable only within one register.
+    fn log_of(&self, register: usize) -> PartitionId {
+        if self.profile.swarm.has(super::swarm::Feature::Repartitioning) {
+            PartitionId(register as u32)
+        } else {
+            self.registers[register].partition
         }
     }
 

@@ -425,10 +425,16 @@ impl Drills {
 
     async fn repair(&self, victim: &Machine, loss: Loss) -> Result<(), Failure> {
         self.settle().await?;
-        let replicas = self.overseer.replicas(victim.id);
         let hits_all = loss == Loss::Payloads && self.pick(&[false, true]);
-        for machine in self.cluster.nodes().iter().filter(|node| hits_all || node.id == victim.id) {
-            let commits = self
+        // One intact state is enough.
+        let second = (loss == Loss::State && self.pick(&[false, true])).then(|| 1 + victim.number % 3);
+        for machine in self
+            .cluster
+            .nodes()
+            .iter()
+            .filter(|node| hits_all || node.id == victim.id || Some(node.number) == second)
+        {
+            let commits: BTreeMap<_, _> = self
                 .overseer
                 .replicas(machine.id)
                 .iter()
@@ -440,13 +446,13 @@ impl Drills {
             match loss {
                 Loss::Payloads => self.damage_payloads(machine, &commits, victim),
                 Loss::Records => self.damage_records(machine),
-                Loss::State => self.damage_state(machine, &replicas.keys().copied().collect::<Vec<_>>()),
+                Loss::State => self.damage_state(machine, &Vec::from_iter(commits.into_keys())),
             }
             if machine.id != victim.id {
                 self.cluster.restart(machine);
             }
         }
-        if !hits_all && self.pick(&[false, false, true]) {
+        if !hits_all && second.is_none() && self.pick(&[false, false, true]) {
             self.turn_logs_over().await?;
         }
         if loss != Loss::Payloads && self.pick(&[false, true]) {

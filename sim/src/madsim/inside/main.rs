@@ -48,7 +48,7 @@ struct Arguments {
     #[arg(long, conflicts_with = "regions")]
     upgrade: bool,
     /// Tenants create, use and drop databases.
-    #[arg(long, conflicts_with_all = ["transactions", "upgrade"])]
+    #[arg(long, conflicts_with = "upgrade")]
     databases: bool,
     /// An availability scenario, in place of drawn faults.
     #[arg(long, conflicts_with_all = ["transactions", "benchmark", "regions", "one_node", "upgrade"])]

@@ -21,6 +21,7 @@ mod overseer;
 mod profile;
 mod regions;
 mod registers;
+mod repartitioning;
 mod run;
 mod scaling;
 mod scenario;

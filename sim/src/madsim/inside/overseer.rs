@@ -15,7 +15,7 @@ use audit::Audit;
 pub(super) use audit::{Loss, stored_commits};
 use kotoba_db_cluster::{
     multiraft::{GroupMessage, Node, NodeInput, NodeOutput},
-    placement::database::DatabaseId,
+    placement::database::{INDEX_GAP, LayoutId},
     raft::{
         Body, Configuration, ConfigurationEntry, GroupId, Index, Input, Message, Now, Output, Position,
         ReadId, ReplicaId, RoleKind, RoleReport, Status, Term, TransferOutcome, WriteToken,
@@ -317,12 +317,11 @@ impl Overseen {
         }
     }
 
-    /// The groups, without those of databases that no node holds any more.
+    /// The groups, without those of layouts that no node holds any more.
     fn unpurged(&self) -> impl Iterator<Item = (&GroupId, &InForce)> {
         let is_held = |group: GroupId| self.places.keys().any(|(held, _)| *held == group);
-        self.in_force
-            .iter()
-            .filter(move |(group, _)| DatabaseId::of(**group).is_default() || is_held(**group))
+        let has_one_layout = self.in_force.keys().all(|group| LayoutId::of(*group).is_genesis());
+        self.in_force.iter().filter(move |(group, _)| has_one_layout || is_held(**group))
     }
 
     fn of(&mut self, machine: NodeId) -> &mut Watched {
@@ -526,7 +525,7 @@ impl Overseen {
             let held = log.term_at(group, commit);
             current_term_commit::committed(group, replica.id(), term, commit, held)
         });
-        let first = overlooked.committed.next();
+        let first = overlooked.committed.next().max(Index(index.0 - index.0 % INDEX_GAP));
         overlooked.committed = index;
         let mut fresh = 0;
         let mut differs = None;

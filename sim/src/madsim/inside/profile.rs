@@ -58,6 +58,8 @@ pub(super) struct Profile {
     pub(super) trial: Option<Trial>,
     /// Tenants create, use and drop databases.
     pub(super) databases: bool,
+    /// The count that a repartitioning alternates with.
+    pub(super) other_partitions: u32,
     /// The feature level that nodes can do until they are upgraded.
     pub(super) first_level: FeatureLevel,
 }
@@ -78,6 +80,7 @@ impl Profile {
             scaling: false,
             trial: None,
             databases: false,
+            other_partitions: 0,
             first_level: FeatureLevel::CURRENT,
         }
     }
@@ -114,6 +117,10 @@ impl Profile {
                 let is_quick = |bounds: &u64| lock_timeout(*bounds) <= Duration::from_millis(500);
                 profile.bounds = (1 + picker.below("bounds", 1 << 32)..).find(is_quick).expect("most are");
             }
+        }
+        if profile.swarm.has(Feature::Repartitioning) {
+            profile.other_partitions =
+                1 + (profile.shared.groups + picker.pick("other partitions", &[0, 1, 2])) % 4;
         }
         profile.tls = picker.one_in("tls", 10);
         profile.persist_interval = picker.millis("persist interval", &[500, 100, 2_000, 10_000]);

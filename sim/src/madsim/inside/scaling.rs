@@ -106,7 +106,11 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.clients = tenants.into_iter().map(|tenant| (machine.clone(), tenant)).collect();
     stage.run_all(READ, 1).await?;
     stage.measure("lookup in 36 databases", READ, 1).await?;
-    stage.measure("update in 36 databases", UPDATE, 1).await.map(drop)
+    stage.measure("update in 36 databases", UPDATE, 1).await?;
+    // A node with more clients has more statements in each message.
+    stage.clients.truncate(4 * cluster.nodes().len());
+    stage.measure("lookup in four databases a node", READ, 1).await?;
+    stage.measure("update in four databases a node", UPDATE, 1).await.map(drop)
 }
 
 /// Returns a client at each database's leader.

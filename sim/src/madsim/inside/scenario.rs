@@ -31,6 +31,7 @@ use super::{
     profile::{Conditions, Profile},
     regions,
     registers::Ask,
+    repartitioning::{self, Repartitioning},
     scaling,
     swarm::Feature,
     tenants::Tenants,
@@ -169,7 +170,8 @@ impl Stage {
         let observer = self.cluster.client_machine(OBSERVER, certificates);
         let (registers, client) = self.open(&observer).await?;
         let is_upgraded = profile.first_level < FeatureLevel::CURRENT;
-        let tenants = match profile.databases {
+        let repartitions = profile.swarm.has(Feature::Repartitioning);
+        let tenants = match profile.databases && !repartitions {
             true => Some(Tenants::create(&self.cluster, &self.run).await?),
             false => None,
         };
@@ -210,7 +212,11 @@ impl Stage {
             observer.spawn(upgrade::watch(Arc::clone(&self.cluster), client.clone()));
         }
         let tenants = tenants.map(Tenants::start);
+        let admin = repartitions.then(|| Repartitioning::start(&self.cluster, &self.overseer, &self.run));
         self.run_rounds(&chaos, workload.as_ref(), shortage.as_ref()).await;
+        if let Some(admin) = &admin {
+            admin.stop().await;
+        }
         if let Some(shortage) = shortage {
             shortage.end(load).await?;
         }
@@ -230,11 +236,16 @@ impl Stage {
         if let Some(tenants) = tenants {
             tenants.finish(&self.overseer).await?;
         }
+        if let Some(admin) = admin {
+            admin.finish().await?;
+        }
         self.export(&book);
         let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
         cluster.tell("verdict", "");
-        let disks_lost = self.cluster.has_lost_disks();
+        let (disks_lost, profile) = (self.cluster.has_lost_disks(), profile.clone());
         let judging = observer.spawn(async move {
+            let client =
+                if repartitions { repartitioning::connect(&cluster, &profile).await } else { client };
             if is_upgraded {
                 upgrade::ends(&client).await?;
             }

@@ -51,6 +51,8 @@ pub(super) enum Feature {
     StorageDrills,
     /// The failure detectors get wrong measurements.
     FalseAlarms,
+    /// With databases: the default one changes its partitions, in place of the tenants of others.
+    Repartitioning,
 }
 
 impl Feature {
@@ -147,8 +149,18 @@ impl Swarm {
         if features.contains(&Feature::FiniteDisks) {
             features.remove(&Feature::BareQuorum);
         }
+        if nodes.has_databases && has_transactions && picker.one_in("erasures beside copies", 4) {
+            features.extend([Feature::Tenants, Feature::Retention]);
+        }
         if features.contains(&Feature::Tenants) {
             features.retain(|feature| Feature::WITH_TENANTS.contains(feature));
+        }
+        if nodes.has_databases && (has_transactions || picker.one_in("Repartitioning", 2)) {
+            features.insert(Feature::Repartitioning);
+            // Only the first layout has a weight.
+            features.remove(&Feature::FiniteDisks);
+            // Drills end before the first copy.
+            features.remove(&Feature::StorageDrills);
         }
         if features.contains(&Feature::History) {
             // The feed does not tell which relationships a concurrent single write has ended. Registers must keep their past.

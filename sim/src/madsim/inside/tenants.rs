@@ -1,4 +1,4 @@
-//! Tenants create, use, drop, undrop and purge databases, each step at any node.
+//! Tenants create, use, branch, repartition, drop, undrop and purge databases, each step at any node.
 //!
 //! A tenant is sequential and owns its names, so it knows what each statement must return. A command with an unknown outcome may still
 //! take effect at any time, so the tenant then gives that name up. In the end no job is unfinished, every known database has exactly
@@ -26,7 +26,8 @@ use madsim::{
 };
 
 use super::{
-    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, scenario::Run, verdict,
+    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, repartitioning,
+    scenario::Run, verdict,
 };
 use crate::{
     check::{Check, Violation},
@@ -129,7 +130,7 @@ impl RunningTenants {
             tenants.push(running.await.expect("nobody kills the tenants")?);
         }
         let checking = self.machine.spawn(async move {
-            tenants[0].await_jobs(&overseer).await?;
+            repartitioning::await_jobs(&tenants[0].clients[0], &overseer).await?;
             for tenant in tenants {
                 tenant.verify().await?;
             }
@@ -147,10 +148,12 @@ impl Tenant {
     async fn run(mut self, is_stopping: Arc<AtomicBool>) -> Result<Self, Failure> {
         for _ in (0..STEPS.end).take_while(|step| *step < STEPS.start || !is_stopping.load(Relaxed)) {
             let [node, other] = [(); 2].map(|()| self.below(self.clients.len()));
-            match self.below(10) {
+            match self.below(13) {
                 0..3 if self.current.is_some() => self.write(node).await?,
                 3..6 if self.current.is_some() => _ = self.read(node).await?,
                 6 if self.current.is_some() => self.erase(node).await?,
+                7 | 8 if self.current.is_some() => self.repartition(node).await?,
+                9 if self.current.is_some() => self.branch(node, other).await?,
                 _ => self.administer(node, other).await?,
             }
             sleep(Duration::from_millis([0, 0, 20, 100, 400][self.below(5)])).await;
@@ -194,6 +197,42 @@ impl Tenant {
         Ok(())
     }
 
+    /// This changes no contents, so its outcome does not matter. The next steps run beside the copy.
+    async fn repartition(&self, node: usize) -> Result<(), Failure> {
+        repartitioning::list(&self.clients[node]).await?;
+        if self
+            .send(node, &format!("ALTER DATABASE $name SET OPTION partitions {} NOWAIT", 1 + self.below(3)))
+            .await
+            .is_ok()
+        {
+            self.cluster.note("databases-repartitioned", &self.name);
+        }
+        Ok(())
+    }
+
+    /// Moves to a branch, which must not have a later write to its source.
+    async fn branch(&mut self, node: usize, other: usize) -> Result<(), Failure> {
+        let (source, stray, mut moment) = (self.name.clone(), self.next_write(), String::new());
+        if self.below(2) == 1
+            && let Ok(now) = self.send(other, &format!("USE {source} CALL db.timestamp()")).await
+        {
+            moment = format!("AS OF {}", now[0]);
+            _ = self.send(other, &stray).await;
+        }
+        self.name = format!("tenant{}b{}", self.number, self.serial);
+        self.dropped.clear();
+        let statement = format!(
+            "CREATE DATABASE $name FROM {source} {moment} OPTIONS {{partitions: {}}}",
+            1 + self.below(3)
+        );
+        if self.command(node, &statement, "databases-branched").await? {
+            _ = self.send(other, &stray).await;
+            self.read(other).await?;
+        }
+        _ = self.send(node, &format!("DROP DATABASE {source} DESTROY DATA")).await;
+        Ok(())
+    }
+
     async fn drop_beside_a_write(&mut self, node: usize) -> Result<(), Failure> {
         let (write, writer, pause) =
             (self.next_write(), self.below(self.clients.len()), self.below(30) as u64);
@@ -230,7 +269,10 @@ impl Tenant {
                 self.cluster.note(situation, &self.name);
                 Ok(true)
             }
-            Err(error) if matches!(error.code(), ErrorCode::Statement | ErrorCode::DatabaseNotFound) => {
+            Err(error)
+                if matches!(error.code(), ErrorCode::Statement | ErrorCode::DatabaseNotFound)
+                    && !error.what().contains("disk") =>
+            {
                 Err(violation(
                     Check::Linearizability,
                     format!("a valid command for {} was refused: {error}", self.name),
@@ -337,29 +379,6 @@ impl Tenant {
         let rows =
             timeout(PATIENCE, self.clients[node].cypher(statement, &parameters)).await.map_err(late)??.rows;
         Ok(rows.iter().map(|row| if let Value::Integer(number) = row[0] { number } else { -1 }).collect())
-    }
-
-    async fn await_jobs(&self, overseer: &Overseer) -> Result<(), Failure> {
-        let listing = "CALL dbms.databases() YIELD id, currentStatus WHERE id IS NOT NULL \
-                       RETURN CASE currentStatus WHEN 'online' THEN id ELSE -id END AS id \
-                       UNION CALL dbms.droppedDatabases() YIELD id RETURN id";
-        let began = Instant::now();
-        loop {
-            let (listed, held) = (
-                self.send(0, listing).await,
-                BTreeSet::from_iter(overseer.databases().iter().map(|id| i64::from(id.0))),
-            );
-            if listed.as_ref().is_ok_and(|listed| BTreeSet::from_iter(listed.iter().copied()) == held) {
-                return Ok(());
-            }
-            if began.elapsed() > WAIT_TIMEOUT {
-                let what = format!(
-                    "the databases are {listed:?}, unfinished ones negated, and the nodes hold {held:?}"
-                );
-                return Err(violation(Check::Liveness, what));
-            }
-            sleep(Duration::from_millis(500)).await;
-        }
     }
 
     async fn verify(mut self) -> Result<(), Failure> {

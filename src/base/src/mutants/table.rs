@@ -903,4 +903,22 @@ mutants! {
         "a coordinator that dies during a drop";
     M443 Databases Linearizability "an unknown name is refused without asking the meta group",
         "a statement at another node right after the creation";
+    M444 Databases Liveness "a partition collects history while it is copied",
+        "a short retention, and a repartitioning";
+    M445 Databases Linearizability "repartitioning leaves the sessions behind",
+        "a retry across the switch";
+    M446 Databases Linearizability "a switch succeeds although the source was unsealed",
+        "a slow coordinator, and another one that resumes the database";
+    M447 Databases Linearizability "a session read does not notice a token of a later layout",
+        "a node that has not heard of the switch";
+    M448 Databases Linearizability "a branch's oracle begins below the timestamps of its source",
+        "a read of a new branch";
+    M449 Databases Liveness "an erasure does not restart a copy",
+        "an erasure during a repartitioning";
+    M450 Databases Linearizability "repartitioning leaves intents behind",
+        "a two-phase commit that is decided just before the seal";
+    M451 Databases Linearizability "a replica that is still loading serves weak reads",
+        "a session read at a slow follower, after the switch";
+    M452 Databases Liveness "a replica that has lost its state stops voting",
+        "damaged tables on two nodes";
 }

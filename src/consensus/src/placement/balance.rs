@@ -95,6 +95,7 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
 #[cfg(any(feature = "node", test))]
 pub fn preferred_leaders(
     map: &PartitionMap,
+    directory: &super::database::Directory,
     is_willing: impl Fn(PeerId) -> bool,
     level: FeatureLevel,
 ) -> BTreeMap<crate::raft::GroupId, PeerId> {
@@ -111,12 +112,16 @@ pub fn preferred_leaders(
         partitions.iter().map(|group| (group.group, candidates_of(group))).unzip();
     balance_leaders(&groups, &candidates, &mut leaders);
     for control in controls {
-        let of_first = leaders.get(&crate::raft::GroupId(control.group.0 + 1)).copied();
+        let of_first = leaders.get(&directory.first_partition(control.group)).copied();
         leaders.extend(
             of_first.filter(|peer| candidates_of(control).contains(peer)).map(|peer| (control.group, peer)),
         );
     }
-    if let ([meta, partition], true) = (map.default_groups(), level >= FeatureLevel::COMMIT_IDS) {
+    let first = directory.first_partition(crate::raft::GroupId::META);
+    if let [Some(meta), Some(partition), None] =
+        [0, first.0, first.0 + 1].map(|group| map.group(crate::raft::GroupId(group)))
+        && level >= FeatureLevel::COMMIT_IDS
+    {
         let both = candidates_of(meta).into_iter().find(|peer| candidates_of(partition).contains(peer));
         both.inspect(|peer| leaders.extend([(meta.group, *peer), (partition.group, *peer)]));
         return leaders;

@@ -194,12 +194,15 @@ fn check_map_shape(map: &PartitionMap, replication_factor: u32) -> Result<(), &'
     if !(1..=REPLICATION_FACTOR_MAX).contains(&replication_factor) {
         return Err("the replication factor is out of range");
     }
-    let is_default = |group: &&GroupDescriptor| super::database::DatabaseId::of(group.group).is_default();
-    if map.groups.iter().filter(is_default).count() != map.partition_count as usize + 1 {
+    let is_default = |group: &&GroupDescriptor| super::database::LayoutId::of(group.group).is_genesis();
+    // Repartitioning replaces all partitions of the genesis layout.
+    let is_replaced = map.groups.get(1).is_some_and(|group| !is_default(&group));
+    let partitions = if is_replaced { 0 } else { map.partition_count };
+    if map.groups.iter().filter(is_default).count() != partitions as usize + 1 {
         return Err("there is not one group for each partition and the meta group");
     }
     if !map.groups.is_sorted_by(|first, second| first.group < second.group)
-        || map.groups[map.partition_count as usize].group != GroupId(map.partition_count)
+        || map.groups[partitions as usize].group != GroupId(partitions)
     {
         return Err("the groups are not in order");
     }

@@ -11,9 +11,9 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use kotoba_base::{InsertAll as _, level::FeatureLevel, limits::VIRTUAL_NODES};
+use kotoba_base::{InsertAll as _, limits::VIRTUAL_NODES};
 
-use super::{HashRing, MetaState, NodeId, PartitionId, Plan, RingError, partition_of};
+use super::{HashRing, MetaState, NodeId, PartitionId, Plan, RingError, database::LayoutId, partition_of};
 use crate::raft::PeerId;
 
 /// Which nodes are responsible for which keys.
@@ -93,7 +93,7 @@ impl PartitionManager {
     /// # Errors
     /// Where the ring has no room for the members; then nothing changed.
     pub fn adopt(&self, state: &MetaState) -> Result<(), PlacementError> {
-        self.adopt_with_absent(state, &BTreeSet::new(), FeatureLevel::FIRST)
+        self.adopt_layout(state, &BTreeSet::new(), LayoutId::GENESIS, || Plan::of(state))
     }
 
     /// Whether a map and these absences are what was last adopted.
@@ -113,13 +113,14 @@ impl PartitionManager {
         self.read().rebalances
     }
 
-    /// [`PartitionManager::adopt`] in a cluster of some feature level, where some members are absent.
+    /// [`PartitionManager::adopt`] for the map of a layout, where some members are absent. `plan` is that of the whole cluster.
     #[doc(hidden)]
-    pub fn adopt_with_absent(
+    pub fn adopt_layout<'p>(
         &self,
         state: &MetaState,
         absent: &BTreeSet<PeerId>,
-        level: FeatureLevel,
+        layout: LayoutId,
+        plan: impl FnOnce() -> Plan<'p>,
     ) -> Result<(), PlacementError> {
         let mut view = self.write();
         if view.decided.as_ref().is_some_and(|decided| decided.epoch > state.map.epoch) {
@@ -135,7 +136,7 @@ impl PartitionManager {
         for node in decided.voting.iter().filter(|node| !view.ring.contains(node)) {
             ring.add(node.clone(), VIRTUAL_NODES)?;
         }
-        decided.aim(state, absent, level);
+        decided.aim(state, absent, layout, &plan());
         view.ring = ring;
         view.partition_count = NonZeroU32::new(state.map.partition_count).unwrap_or(view.partition_count);
         view.replication_factor = state.replication_factor as usize;
@@ -312,14 +313,13 @@ impl Decided {
     }
 
     /// Computes the targets. A ring must have accepted the members.
-    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) {
-        let plan = Plan::at_level(state, absent, level);
-        let target = |partition| {
+    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, layout: LayoutId, plan: &Plan<'_>) {
+        let target = |group: crate::raft::GroupId| {
             let voters =
-                plan.voters_of(PartitionId(partition)).into_iter().filter(|peer| !peer.is_tie_breaker());
-            voters.map(|peer| state.members[&peer].node.clone()).collect()
+                plan.voters_of(PartitionId(group.0 - 1)).into_iter().filter(|peer| !peer.is_tie_breaker());
+            voters.filter_map(|peer| Some(state.members.get(&peer)?.node.clone())).collect()
         };
-        self.targets = (0..state.map.partition_count).map(target).collect();
+        self.targets = layout.groups(state.map.partition_count).map(target).collect();
         self.absent.clone_from(absent);
     }
 }

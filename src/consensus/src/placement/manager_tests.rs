@@ -179,7 +179,12 @@ fn the_plan_of_a_cluster_moves_exactly_the_replicas_of_an_absent_member() {
     let state =
         MetaState::genesis(&crate::placement::genesis::tests::members(4), 16, 3).expect("a plain cluster");
     let (manager, lost) = (PartitionManager::new(NonZeroU32::MIN, 3), NodeId::from("node-1"));
-    manager.adopt_with_absent(&state, &[PeerId(1)].into(), FeatureLevel::CURRENT).expect("few nodes");
+    let absent = [PeerId(1)].into();
+    manager
+        .adopt_layout(&state, &absent, LayoutId::GENESIS, || {
+            Plan::at_level(&state, &absent, kotoba_base::level::FeatureLevel::CURRENT)
+        })
+        .expect("few nodes");
     let moves = now(manager.rebalance()).expect("there are nodes").moves;
     assert!(moves.iter().map(|step| step.partition).eq(manager.get_partitions_for_node(&lost)));
     assert!(moves.iter().all(|step| step.add.len() == 1 && step.remove.iter().eq([&lost])));

@@ -4,7 +4,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{PartitionId, database::DatabaseId};
+use super::{
+    PartitionId,
+    database::{DatabaseId, LayoutId},
+};
 use crate::raft::{Configuration, GroupId, PeerId, ReplicaId};
 
 /// A replica and the data directory it lives in.
@@ -147,9 +150,10 @@ impl GroupDescriptor {
 pub struct PartitionMap {
     /// Which version of the map this is; the first is 1.
     pub epoch: u64,
-    /// How many partitions there are. Never changes.
+    /// How many partitions the cluster was founded with. Never changes.
     pub partition_count: u32,
     /// The meta group, then every partition in order: the group's number is its place here. The groups of further databases follow.
+    /// After a repartitioning the default database has such groups too, and its first partitions are gone.
     pub groups: Vec<GroupDescriptor>,
 }
 
@@ -162,35 +166,39 @@ impl PartitionMap {
 
     pub(super) fn position(&self, group: GroupId) -> Option<usize> {
         match self.groups.get(group.0 as usize) {
-            Some(found) if DatabaseId::of(found.group).is_default() => Some(group.0 as usize),
+            Some(found) if LayoutId::of(found.group).is_genesis() => Some(group.0 as usize),
             _ => self.groups.binary_search_by_key(&group, |found| found.group).ok(),
         }
     }
 
-    /// The meta group and the partitions of the default database.
+    /// The meta group and the partitions of the genesis layout.
     #[doc(hidden)]
     #[must_use]
     pub fn default_groups(&self) -> &[GroupDescriptor] {
         &self.groups[..self.groups.len() - self.database_groups().len()]
     }
 
-    /// The groups of all other databases.
+    /// All other groups.
     #[doc(hidden)]
     #[must_use]
     pub fn database_groups(&self) -> &[GroupDescriptor] {
-        self.groups.get(self.partition_count as usize + 1..).unwrap_or_default()
+        &self.groups[self.groups.partition_point(|group| LayoutId::of(group.group).is_genesis())..]
     }
 
-    /// The map of one database, with local group ids.
+    /// The map of one layout of a database, with local group ids.
     #[doc(hidden)]
     #[must_use]
-    pub fn of_database(&self, database: DatabaseId, partition_count: u32) -> Self {
+    pub fn of_layout(&self, database: DatabaseId, layout: LayoutId, partition_count: u32) -> Self {
         let local =
             |group| Some(GroupDescriptor { group: GroupId::local(group), ..self.group(group)?.clone() });
         Self {
             epoch: self.epoch,
             partition_count,
-            groups: database.groups(partition_count).filter_map(local).collect(),
+            groups: [database.control()]
+                .into_iter()
+                .chain(layout.groups(partition_count))
+                .filter_map(local)
+                .collect(),
         }
     }
 

@@ -93,6 +93,9 @@ pub enum LevelCommand {
     /// Changes the list of databases.
     #[doc(hidden)]
     Directory(DirectoryChange),
+    /// Gives the control group of a copy the state of its source.
+    #[doc(hidden)]
+    Inherit(alloc::boxed::Box<ControlState>),
 }
 
 /// Why the level did not allow a command. The state is unchanged.
@@ -244,6 +247,7 @@ impl MetaGroup {
             }
             LevelCommand::Anchor(_) if self.level < FeatureLevel::CHANGE_ROWS => None,
             LevelCommand::Directory(_) if self.level < FeatureLevel::COMMIT_IDS => None,
+            LevelCommand::Inherit(_) => None,
             LevelCommand::Directory(change) => {
                 let mut directory = self.directory.take().unwrap_or_default();
                 directory.apply(&mut self.state, change);
@@ -404,6 +408,7 @@ impl LevelCommand {
             | Self::SetAbsent { .. }
             | Self::Anchor(_)
             | Self::Directory(_)
+            | Self::Inherit(_)
             | Self::AdmitTieBreaker { .. } => Ok(command),
         }
     }

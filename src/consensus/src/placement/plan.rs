@@ -21,7 +21,8 @@ use kotoba_base::{InsertAll as _, level::FeatureLevel};
 
 use super::{
     Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
-    PartitionId, ReplicaPlace, balance, capacity::Capacities, genesis::META_RING_KEY, tie_breaker::Kind,
+    PartitionId, ReplicaPlace, balance, capacity::Capacities, database::Directory, genesis::META_RING_KEY,
+    tie_breaker::Kind,
 };
 use crate::raft::{GroupId, PeerId};
 
@@ -41,6 +42,8 @@ pub struct Plan<'a> {
     needs_reports: bool,
     /// The voters with data of the further databases' groups.
     databases: BTreeMap<GroupId, Vec<PeerId>>,
+    /// The learners of the groups whose databases have a number of read replicas.
+    secondaries: BTreeMap<GroupId, Vec<PeerId>>,
 }
 
 /// Where a group's members should be in the end.
@@ -69,12 +72,16 @@ impl<'a> Plan<'a> {
     /// The same where some members are [absent](super::MetaGroup::absent).
     #[must_use]
     pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
+        Self::at_level(state, absent, FeatureLevel::FIRST)
+    }
+
+    fn of_ring(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
         let names = state.voting().map(|(_, member)| member.node.clone());
         let ring = HashRing::of(names).expect("members have valid names and are few enough");
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
         let learners =
             state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
-        let plan = Self {
+        Self {
             state,
             ring,
             peers,
@@ -83,15 +90,32 @@ impl<'a> Plan<'a> {
             balanced: Vec::new(),
             needs_reports: false,
             databases: BTreeMap::new(),
-        };
-        Self { databases: plan.database_targets(), ..plan }
+            secondaries: BTreeMap::new(),
+        }
     }
 
     /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
     #[must_use]
     pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
-        let plan =
-            Self { needs_reports: level >= FeatureLevel::COMMIT_IDS, ..Self::with_absent(state, absent) };
+        Self::with_directory(state, absent, level, &Directory::default())
+    }
+
+    /// The same with the layouts and options of the databases.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_directory(
+        state: &'a MetaState,
+        absent: &BTreeSet<PeerId>,
+        level: FeatureLevel,
+        directory: &Directory,
+    ) -> Self {
+        let mut plan = Self::of_genesis(state, absent, level);
+        plan.databases = plan.database_targets(directory);
+        Self { secondaries: plan.secondary_targets(directory), ..plan }
+    }
+
+    fn of_genesis(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
+        let plan = Self { needs_reports: level >= FeatureLevel::COMMIT_IDS, ..Self::of_ring(state, absent) };
         if !balance::is_balanced(&state.map, level) {
             return plan;
         }
@@ -196,13 +220,16 @@ impl<'a> Plan<'a> {
         match PartitionId::of_group(group) {
             _ if let Some(voters) = self.databases.get(&group) => {
                 let nodes = voters.iter().map(|peer| &self.state.members[peer].node).collect();
-                Target { voters: peers(nodes), learners: self.learners.clone() }
+                Target {
+                    voters: peers(nodes),
+                    learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone(),
+                }
             }
             Some(partition) => {
                 let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
                 let excluded = self.excluded(group, factor);
                 let voters = peers(self.apart(&partition.0.to_be_bytes(), factor, &excluded, preferred));
-                Target { voters, learners: self.learners.clone() }
+                Target { voters, learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone() }
             }
             None => {
                 // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.

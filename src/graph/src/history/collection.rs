@@ -131,7 +131,7 @@ impl Applying<'_> {
     /// The partition's [closed timestamp](txn::closed_timestamp). Costs one seek for each transaction with intents.
     ///
     /// Unlike readers, this uses each transaction's first intent: the result decides what an entry removes, so it is part of the format.
-    fn closed_timestamp(&mut self) -> Result<Timestamp, StoreError> {
+    pub(crate) fn closed_timestamp(&mut self) -> Result<Timestamp, StoreError> {
         let (mut range, mut locks) = (KeyRange::prefix(&rows::key(self.group, HELD, &[])), Vec::new());
         while let Some((key, row)) = self.held(&range, 1)?.pop() {
             let damaged = || StoreError::Damaged("a lock");

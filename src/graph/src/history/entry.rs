@@ -81,6 +81,8 @@ impl Applying<'_> {
         self.raise_clock(timestamp)?;
         let before = self.horizon.clone();
         let outcome = match entry {
+            HistoryEntry::Collect(_) if self.is_pinned()? => Outcome::Done,
+            HistoryEntry::Purge { .. } if self.is_pinned()? => Outcome::Refused,
             HistoryEntry::Collect(horizon) => self.collect(horizon)?,
             HistoryEntry::Erase { places, keeps_current, .. } => self.erase(&places, keeps_current)?,
             HistoryEntry::Fence(_) | HistoryEntry::Purge { .. } if !self.has_commit_ids() => Outcome::Refused,

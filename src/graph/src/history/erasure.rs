@@ -30,6 +30,7 @@ impl Applying<'_> {
             if dropped.is_empty() {
                 continue;
             }
+            self.break_pins()?;
             self.truncate(&mut entity, &dropped, kept)?;
             // A version block without a predecessor is how the change feed knows an erasure.
             let (identity, kind, when) = (entity.identity, entity.head.kind(), entity.head.when());

@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeSet, BinaryHeap, VecDeque},
 };
 
-use kotoba_consensus::raft::GroupId;
+use kotoba_consensus::{placement::database::LayoutId, raft::GroupId};
 use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,13 @@ struct StreamId {
 }
 
 impl FeedPosition {
+    /// Whether it is a place in a layout's feed. Within a timestamp each layout has its own order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds_in(&self, layout: LayoutId) -> bool {
+        self.last.is_none_or(|(stream, ..)| LayoutId::of(stream.partition) == layout)
+    }
+
     /// Where a consumer continues that has the snapshot at a timestamp.
     #[must_use]
     pub const fn at(timestamp: Timestamp) -> Self {
@@ -110,7 +117,7 @@ pub struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// `changed` are the partitions that may have a version or an intent from the position's timestamp on.
+    /// `changed` has the global ids of the partitions that may have a version or an intent from the position's timestamp on.
     pub fn new(from: FeedPosition, changed: impl IntoIterator<Item = GroupId>) -> Self {
         let ids = changed
             .into_iter()
@@ -126,7 +133,8 @@ impl ChangeFeed {
             };
             let question = ReadOp::History(HistoryQuery::Changes { since, of_edges: id.of_edges });
             let limit = bound!(FIRST_PAGE_ROWS, 2);
-            let request = Some(FeedRequest { partition: id.partition, question, after, limit, stream });
+            let request =
+                Some(FeedRequest { partition: id.partition.local(), question, after, limit, stream });
             Stream { request, id, events: VecDeque::new() }
         };
         let streams = Vec::from_iter(ids.enumerate().map(stream));

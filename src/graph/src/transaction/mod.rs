@@ -112,6 +112,12 @@ pub fn staging() -> Staging<Write> {
 }
 
 impl Write {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_deletion(&self) -> bool {
+        crate::mvcc::ends_life(&self.block)
+    }
+
     /// What [`Write::size`] counts beside the blocks.
     pub const OVERHEAD_BYTES: usize = 128;
 
@@ -238,7 +244,6 @@ fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
 }
 
 /// The name in release 4e3137c6.
-pub use self::RowKey as Place;
-
-/// The name in release 4e3137c6.
 pub use self::ReadScope as Concern;
+/// The name in release 4e3137c6.
+pub use self::RowKey as Place;

@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_consensus::{
-    placement::database::DatabaseId,
+    placement::database::LayoutId,
     raft::{GroupId, GroupMap, Index},
 };
 use kotoba_storage::graph_store::{
@@ -45,6 +45,7 @@ use super::{
     transaction::{FirstLocks, Left, ReadScope, clock_of, holders_of, left_from, split_held_key},
     validation::ConflictQuery,
 };
+use crate::seal::Seal;
 
 /// Intents that are read one by one. More are found faster by a scan.
 const LOCKED_MAX: usize = 256;
@@ -54,7 +55,7 @@ const LOCKED_MAX: usize = 256;
 pub struct CachingStore<S> {
     store: S,
     posts: Arc<RwLock<Posts>>,
-    versions: Arc<Mutex<BTreeMap<DatabaseId, u64>>>,
+    versions: Arc<Mutex<BTreeMap<LayoutId, u64>>>,
 }
 
 type Posts = GroupMap<Arc<Mutex<Post>>>;
@@ -85,6 +86,7 @@ struct Watch {
     retained: Timestamp,
     /// The highest timestamp at which the store was seen closed.
     closed: Timestamp,
+    seal: Seal,
     /// The [`HELD`] keys of all intents, which sort by transaction.
     locked: BTreeSet<Vec<u8>>,
     /// The last log entry that it has seen.
@@ -110,10 +112,10 @@ impl<S: GraphStore> CachingStore<S> {
         lock(&self.versions).values().sum()
     }
 
-    /// The same for one database.
+    /// The same for one layout.
     #[doc(hidden)]
-    pub fn versions_written_in(&self, database: DatabaseId) -> u64 {
-        lock(&self.versions).get(&database).copied().unwrap_or(0)
+    pub fn versions_written_in(&self, layout: LayoutId) -> u64 {
+        lock(&self.versions).get(&layout).copied().unwrap_or(0)
     }
 
     /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
@@ -238,7 +240,20 @@ impl<S: GraphStore> CachingStore<S> {
     /// A timestamp at which the replica is [closed](txn::closed_timestamp): `wanted` or above, or else the highest.
     pub fn closed(&self, group: GroupId, wanted: Timestamp) -> Result<Timestamp, StoreError> {
         let post = self.post(group);
-        let mut held = lock(&post);
+        // In this order: the clock goes on after a seal, while other partitions take the writes.
+        let closed = self.closed_by_clock(&post, group, wanted)?;
+        let seal = lock(&post).watch.as_ref().map(|watch| watch.seal);
+        let seal = seal.map_or_else(|| Seal::of(&self.store.group_view(group), group), Ok)?;
+        Ok(closed.min(Timestamp(seal.limit().0.saturating_sub(1))))
+    }
+
+    fn closed_by_clock(
+        &self,
+        post: &Mutex<Post>,
+        group: GroupId,
+        wanted: Timestamp,
+    ) -> Result<Timestamp, StoreError> {
+        let mut held = lock(post);
         let is_still = held.under_way == 0;
         if let Some(watch) = &mut held.watch {
             let is_known = is_still && watch.locked.is_empty();
@@ -256,7 +271,7 @@ impl<S: GraphStore> CachingStore<S> {
         drop(held);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
         let closed = cut::closed_timestamp(&view, group, clock, first.as_ref())?;
-        let mut held = lock(&post);
+        let mut held = lock(post);
         let is_same = held.begun == begun;
         held.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
         Ok(closed)
@@ -379,6 +394,7 @@ impl Post {
             has_change_rows: activation.is_some(),
             retained: horizon.oldest,
             closed: Timestamp::ZERO,
+            seal: Seal::of(view, group)?,
             locked,
             applied: index,
             recent: RecentChanges::new(clock),
@@ -438,7 +454,7 @@ impl Watch {
         for change @ Change { key, value, .. } in changes {
             self.cache.note(change);
             match (rows::table_of(key)?, value) {
-                (IMPORTING | LEVEL, _) => return None,
+                (IMPORTING | LEVEL | rows::SEAL, _) => return None,
                 (CLOCK, Some(row)) => {
                     self.clock = self.clock.max(Timestamp(u64::from_le_bytes(row[..].try_into().ok()?)));
                     self.newest = if self.has_change_rows { self.newest } else { self.clock };
@@ -514,7 +530,7 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         let prefix = batch.changes().find(is_version).and_then(|change| change.key.first_chunk().copied());
         let committed = self.store.commit(batch);
         if let Some(group) = prefix.map(u32::from_be_bytes).map(GroupId) {
-            *lock(&self.versions).entry(DatabaseId::of(group)).or_default() += versions as u64;
+            *lock(&self.versions).entry(LayoutId::of(group)).or_default() += versions as u64;
         }
         for (post, unlocked) in earlier.into_iter().chain(last) {
             let mut post = lock(&post);

@@ -27,6 +27,8 @@ pub(super) struct ApplyQueue {
     reading: Option<DiskRead>,
     /// A `Directive::Apply` is outstanding.
     scheduled: bool,
+    /// The state is lost, so nothing is applied.
+    is_suspended: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +49,7 @@ impl ApplyQueue {
             commit: applied,
             reading: None,
             scheduled: false,
+            is_suspended: false,
         }
     }
 
@@ -58,7 +61,7 @@ impl ApplyQueue {
     pub(super) fn skip_to(&mut self, index: Index) {
         self.entries.retain(|entry| entry.index > index || mutant!(M227));
         self.bytes = self.entries.iter().map(cost).sum();
-        (self.applied, self.loaded) = (index, self.loaded.max(index));
+        (self.applied, self.loaded, self.is_suspended) = (index, self.loaded.max(index), false);
     }
 
     fn extend(&mut self, entries: Vec<Entry>) {
@@ -83,6 +86,41 @@ impl ReplicaSet {
             replica.queue.commit = commit;
             self.fetch(id);
         }
+    }
+
+    /// A replica has lost its state, and the batches that it had taken. It goes on voting and storing entries until it has another
+    /// state, from its leader or through [`Self::resume`]. Returns false if it cannot.
+    pub fn suspend(&mut self, id: GroupId) -> bool {
+        let is_intact =
+            |replica: &&mut super::Running| !replica.damaged && !replica.witness && replica.install.is_none();
+        let Some(queue) = self.running.get_mut(&id).filter(is_intact).map(|replica| &mut replica.queue)
+        else {
+            return false;
+        };
+        *queue = ApplyQueue {
+            commit: queue.commit,
+            reading: queue.reading,
+            is_suspended: true,
+            ..ApplyQueue::after(queue.applied)
+        };
+        true
+    }
+
+    /// Whether a suspended replica's log continues a state at this index. After a crash it must still do so.
+    pub fn can_resume(&self, id: GroupId, index: Index) -> bool {
+        self.running.get(&id).is_some_and(|super::Running { queue, install, .. }| {
+            queue.is_suspended && install.is_none() && (queue.applied..=queue.commit).contains(&index)
+        })
+    }
+
+    /// A suspended replica has a durable state again. Returns the input that tells the core.
+    pub fn resume(&mut self, id: GroupId, index: Index) -> Input {
+        if let Some(replica) = self.running.get_mut(&id) {
+            replica.queue.skip_to(index);
+            self.log.applied(id, index);
+            self.fetch(id);
+        }
+        Input::Applied(index)
     }
 
     /// How many entries wait for the state machine.
@@ -137,7 +175,7 @@ impl ReplicaSet {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let (queue, window) = (&mut replica.queue, self.apply_window_bytes);
         // An installation has already cut the missing entries from the log.
-        let may_load = replica.install.is_none();
+        let may_load = replica.install.is_none() && !queue.is_suspended;
         while may_load && queue.loaded < queue.commit && queue.reading.is_none() && queue.bytes < window {
             let first = queue.loaded.next();
             let last = queue.commit.min(Index(first.0 + window / ENTRY_OVERHEAD_BYTES));
@@ -167,7 +205,7 @@ impl ReplicaSet {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let queue = &mut replica.queue;
         let read = queue.reading.expect("a read was planned");
-        let overtaken = replica.install.is_some() || read.first != queue.loaded.next();
+        let overtaken = replica.install.is_some() || queue.is_suspended || read.first != queue.loaded.next();
         match entries {
             _ if overtaken && !mutant!(M228) => {}
             Ok(entries) => {

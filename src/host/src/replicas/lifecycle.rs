@@ -168,6 +168,12 @@ impl ReplicaSet {
         self.removing.contains(&id)
     }
 
+    /// Whether any is.
+    #[must_use]
+    pub fn has_removals(&self) -> bool {
+        !self.removing.is_empty()
+    }
+
     /// Nothing is left of a removed replica.
     pub fn deleted(&mut self, id: GroupId) {
         self.removing.remove(&id);

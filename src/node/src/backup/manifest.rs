@@ -110,19 +110,7 @@ impl Manifest {
         }
         let mut registers =
             self.registers().ok_or_else(|| unusable(Path::new(MANIFEST), &"its registers are damaged"))?;
-        let (saved, mut history) = (
-            Catalogue::decode(registers.get(Register::Catalogue))?,
-            SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
-        );
-        let mut catalogue = saved.clone();
-        let is_known = history.rewind(&mut catalogue, to)?;
-        if catalogue != saved {
-            registers.set(Register::Catalogue, catalogue.encode());
-            registers.set(Register::SchemaHistory, history.encode());
-        }
-        if saved.constraints().chain(catalogue.constraints()).next().is_some() {
-            renew_constraints(&mut registers, 0)?;
-        }
+        let is_known = rewind_schema(&mut registers, to)?;
         Ok((self.with(Some(to.0), &registers), is_known))
     }
 
@@ -174,4 +162,25 @@ pub(super) fn renew_constraints(registers: &mut Registers, above: u64) -> Result
     catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
     registers.set(Register::Catalogue, catalogue.encode());
     Ok(())
+}
+
+/// Gives registers the schema of a snapshot, and has its constraints checked again. Returns whether that schema is known.
+///
+/// # Errors
+/// If the registers cannot be read.
+pub fn rewind_schema(registers: &mut Registers, to: Timestamp) -> Result<bool, ClusterError> {
+    let (saved, mut history) = (
+        Catalogue::decode(registers.get(Register::Catalogue))?,
+        SchemaHistory::decode(registers.get(Register::SchemaHistory))?,
+    );
+    let mut catalogue = saved.clone();
+    let is_known = history.rewind(&mut catalogue, to)?;
+    if catalogue != saved {
+        registers.set(Register::Catalogue, catalogue.encode());
+        registers.set(Register::SchemaHistory, history.encode());
+    }
+    if saved.constraints().chain(catalogue.constraints()).next().is_some() {
+        renew_constraints(registers, 0)?;
+    }
+    Ok(is_known)
 }

@@ -13,6 +13,8 @@
 
 #[cfg(not(madsim))]
 mod ingest;
+#[cfg(not(madsim))]
+mod items;
 mod manifest;
 #[cfg(not(madsim))]
 pub mod recover;
@@ -47,7 +49,7 @@ use kotoba_storage::sort::SortLimits;
 use kotoba_txn::Timestamp;
 
 pub use self::{
-    manifest::{Manifest, SavedPartition},
+    manifest::{Manifest, SavedPartition, rewind_schema},
     restore::{Backup, FirstNode},
 };
 #[cfg(not(madsim))]

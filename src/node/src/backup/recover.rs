@@ -22,7 +22,7 @@ use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{
         LevelCommand, MetaGroup, MetaState, PartitionId, Register, Registers,
-        database::{DEFAULT_NAME, Database, DatabaseId, Directory},
+        database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
     },
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
 };
@@ -313,7 +313,11 @@ impl Survivors {
     }
 
     fn group(&self, partition: PartitionId) -> GroupId {
-        self.1.group(partition.group())
+        self.layout().group(partition.group())
+    }
+
+    fn layout(&self) -> LayoutId {
+        self.directory().get(self.1).map_or(self.1.home(), |database| database.layout)
     }
 
     fn plan_for(&self, partition: PartitionId) -> Result<PlannedPartition, ClusterError> {
@@ -354,7 +358,7 @@ impl Survivors {
 
     fn plan(&self) -> Result<Plan, ClusterError> {
         let meta = self.meta()?;
-        let count = self.directory().get(self.1).map_or(meta.map.partition_count, Database::partitions);
+        let count = self.directory().partitions(self.layout()).unwrap_or(meta.map.partition_count);
         let partitions = (0..count).map(|number| self.plan_for(PartitionId(number)));
         let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
         let has_schema = self.1.is_default()
@@ -402,7 +406,10 @@ pub fn plan(directories: &[PathBuf], database: &str) -> Result<(Plan, OtherDatab
     let directories = directories.iter().map(absolute).collect::<Result<Vec<_>, _>>()?;
     let mut survivors = Survivors::open(&directories)?;
     let (directory, name) = (survivors.directory(), database.to_ascii_lowercase());
-    survivors.1 = directory.named(&name).ok_or_else(|| DatabaseRef::name(database).not_found())?;
+    survivors.1 = directory
+        .named(&name)
+        .filter(|id| directory.get(*id).is_some_and(|found| !found.is_incomplete()))
+        .ok_or_else(|| DatabaseRef::name(database).not_found())?;
     let open = directory.iter().filter(|(id, _)| directory.is_open(*id)).map(|(_, database)| &*database.name);
     Ok((
         survivors.plan()?,
@@ -445,7 +452,7 @@ impl Plan {
             let partition = PartitionId(planned.partition);
             let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
             let source = survivor.map(|survivor| (survivor, Index(planned.index)));
-            saved.push(save(survivors.1, partition, source, &workbench.store, unfinished.path())?.0);
+            saved.push(save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?.0);
             progress();
         }
         workbench.remove()?;
@@ -479,13 +486,13 @@ impl Workbench {
 /// Saves a partition's state with a survivor's log applied up to an index, or an empty one where nothing is left of it. Also
 /// returns the store that holds this state.
 fn save<'a>(
-    database: DatabaseId,
+    layout: LayoutId,
     partition: PartitionId,
     source: Option<(&'a Survivor, Index)>,
     workbench: &'a Store,
     dir: &Path,
 ) -> Result<(SavedPartition, &'a Store), ClusterError> {
-    let (group, path) = (database.group(partition.group()), dir.join(file_name(partition)));
+    let (group, path) = (layout.group(partition.group()), dir.join(file_name(partition)));
     let failed =
         |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
     let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
@@ -514,13 +521,13 @@ fn save<'a>(
                 workbench,
                 group,
                 GENESIS,
-                if database.is_default() { FeatureLevel::FIRST } else { machine::FOUNDING_LEVEL },
+                if layout.is_genesis() { FeatureLevel::FIRST } else { machine::FOUNDING_LEVEL },
             )?;
             write(workbench)?;
             workbench
         }
     };
-    if !database.is_default() {
+    if !layout.is_genesis() {
         // A backup has local group ids.
         write_frames(
             snapshot::export_compatible(store.group_view(group), group, FeatureLevel::CURRENT)?,

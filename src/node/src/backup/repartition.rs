@@ -7,27 +7,25 @@
 //!   shares keys with new partition q only if p ≡ q modulo the counts' greatest common divisor. Sessions are merged within each such
 //!   *residue class*, and copied to its new partitions.
 
-use std::collections::BTreeMap;
-use std::{fs::File, io::BufReader, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use kotoba_base::{level::FeatureLevel, limits::CLIENTS_MAX};
 use kotoba_consensus::{
     placement::PartitionId,
     raft::{Index, Position, Term},
 };
-use kotoba_graph::{
-    bulk::{self, HistoryDigest, Item, ItemVisitor, MergedSession, Role, SessionRecord},
-    watch::CachingStore,
-};
+use kotoba_graph::bulk::{HistoryDigest, Item, MergedSession, Role, SessionRecord};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
-    graph_store::{GraphStore, ReadView, TablesOptions, TablesStore},
+    graph_store::ReadView,
     sort::{Sorted, Sorter},
 };
 use kotoba_txn::Timestamp;
 
 use super::{
-    Backup, Manifest, SORT_LIMITS, failed, file_name, unsortable,
+    Backup, Manifest, SORT_LIMITS,
+    items::ItemReader,
+    unsortable,
     writer::{BackupWriter, Shape},
 };
 
@@ -70,7 +68,7 @@ impl Rewritten {
             history: HistoryDigest::default(),
             constraints: None,
             users: BTreeMap::new(),
-            converter: None,
+            items: ItemReader::new(backup, dir),
         };
         let classes = greatest_common_divisor(backup.partition_count(), wanted.partitions);
         for class in 0..classes {
@@ -126,8 +124,7 @@ struct Rewrite<'r> {
     constraints: Option<(u64, Vec<u8>)>,
     /// The names of the users who have written, by their keys in group 0.
     users: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// A store for partitions that only an import can read.
-    converter: Option<CachingStore<TablesStore>>,
+    items: ItemReader<'r>,
 }
 
 impl Rewrite<'_> {
@@ -140,7 +137,7 @@ impl Rewrite<'_> {
         let (mut log, mut constraints, mut has_intents) =
             (Sorter::new(self.dir, SORT_LIMITS), self.constraints.take(), false);
         let mut users = std::mem::take(&mut self.users);
-        self.each_item(partition, &mut |key, value| {
+        self.items.read(partition, &mut |key, value| {
             let pushed = match (Role::of(key, value)?, &mut sessions) {
                 (Role::Version(index), _) => {
                     log.push(&[&index.0.to_be_bytes(), &VERSION_SECOND, key], &[value])
@@ -174,29 +171,6 @@ impl Rewrite<'_> {
             return Err(ClusterError::new(ErrorCode::Configuration, what));
         }
         self.move_versions(log.finish().map_err(unsortable)?)
-    }
-
-    fn each_item(&mut self, partition: PartitionId, visit: ItemVisitor<'_>) -> Result<(), ClusterError> {
-        let (backup, group) = (self.backup, partition.group());
-        let path = backup.dir.join(file_name(partition));
-        let read = if backup.is_ingestible(partition) {
-            File::open(&path).map_err(Into::into).and_then(|file| {
-                let cut = &backup.cuts[partition.0 as usize];
-                bulk::read_items(group, &mut BufReader::new(file), cut, |key, value| Ok(visit(key, value)?))
-                    .map(drop)
-            })
-        } else {
-            let store = match &mut self.converter {
-                Some(store) => store,
-                none => none.insert(CachingStore::new(TablesStore::open(
-                    &self.dir.join("converter"),
-                    &TablesOptions::default(),
-                )?)),
-            };
-            backup.import(store, partition)?;
-            bulk::scan_items(store, group, visit).and_then(|()| store.end_group(group)).map_err(Into::into)
-        };
-        read.map_err(|error| failed(&path, error))
     }
 
     /// Replays a partition's clock and versions in the order of its log.

@@ -247,10 +247,7 @@ impl<'a> Backup<'a> {
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
-        // Readers would miss what has a larger number than they get.
-        let retention = Retention::decode(self.registers.get(Register::Retention)).unwrap_or_default();
-        let issued = retention.horizon().max(retention.erased).0.max(inheritance.timestamp);
-        let numbers = self.cuts.iter().map(|cut| cut.clock.0).fold(issued, u64::max);
+        let numbers = self.last_timestamp().max(inheritance.timestamp);
         let first = MetaGroup::new(membership.first_state()?.into_state(), level)
             .with(numbers, registers)
             .with_anchors(&inheritance.anchors);
@@ -263,6 +260,13 @@ impl<'a> Backup<'a> {
         })?;
         writer.close()?;
         Ok(store)
+    }
+
+    /// The oracle must begin above it, or readers would miss versions.
+    pub(super) fn last_timestamp(&self) -> u64 {
+        let retention = Retention::decode(self.registers.get(Register::Retention)).unwrap_or_default();
+        let issued = retention.horizon().max(retention.erased).0.max(self.manifest.number.unwrap_or(0));
+        self.cuts.iter().map(|cut| cut.clock.0).fold(issued, u64::max)
     }
 
     /// Puts a partition's state into an open store.

@@ -6,9 +6,10 @@
 use std::{mem::take, time::Duration};
 
 use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_rpc::error::ErrorCode;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::Driver;
+use super::{Driver, stateless::Repair};
 use crate::{
     driver::watcher,
     handle::{RequestError, status::GroupFault},
@@ -137,7 +138,7 @@ impl<V: Send + 'static> Driver<V> {
                     watcher::applied(group, index, digest);
                     if let Some(state) = self.groups.get_mut(&group) {
                         state.set_applied(reached);
-                        state.database.learn_timestamp(clock);
+                        state.layout.database.learn_timestamp(clock);
                     }
                     self.poll_read_tracker(group);
                     let input = self.replicas.applied(group, index);
@@ -145,10 +146,13 @@ impl<V: Send + 'static> Driver<V> {
                 }
                 done.answer();
             }
-            ApplyEvent::Founded(group, digest) => self.on_founded(group, digest),
+            ApplyEvent::Founded(group, digest, seal) => self.on_founded(group, digest, seal),
             ApplyEvent::Installed(reached @ Reached { group, index, digest, .. }) => {
                 self.shared.metrics.snapshots.installed.inc();
                 watcher::applied(group, index, digest);
+                if self.end_suspension(&reached) {
+                    return;
+                }
                 if let Some(state) = self.groups.get_mut(&group) {
                     state.set_applied(&reached);
                     state.hint.set_digest_at(index, digest);
@@ -167,6 +171,14 @@ impl<V: Send + 'static> Driver<V> {
             ApplyEvent::Full(full) => {
                 self.full.store = full;
                 self.on_room_changed();
+            }
+            ApplyEvent::Failed { group, code: ErrorCode::DataDirDamaged, problem }
+                if self.suspend(group, &problem) => {}
+            ApplyEvent::Failed { group, problem, .. }
+                if matches!(self.stateless.get(&group), Some(Repair::Importing(_))) =>
+            {
+                kotoba_runtime::warn!(%group, "a fetched state cannot be imported: {problem}");
+                self.stateless.insert(group, Repair::Fetching);
             }
             // Its log is intact, so a restart may heal it.
             ApplyEvent::Failed { group, code, problem } => {

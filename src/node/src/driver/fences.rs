@@ -36,15 +36,17 @@ impl<V: Send + 'static> Driver<V> {
             }
             FenceCommand::Lift(index) => {
                 self.shared
-                    .database(database)
-                    .inspect(|database| _ = database.barrier.fetch_max(index.0, Relaxed));
+                    .layout(database.home())
+                    .inspect(|home| _ = home.database.barrier.fetch_max(index.0, Relaxed));
             }
         }
     }
 
     /// Lifts a partition's fence for a write. If that needs a barrier in the control group's log, asks for one.
     pub(super) fn lift_fence(&mut self, group: GroupId) {
-        let Some(database) = self.groups.get(&group).map(|state| Arc::clone(&state.database)) else { return };
+        let Some(database) = self.groups.get(&group).map(|state| Arc::clone(&state.layout.database)) else {
+            return;
+        };
         let committed = self.control_replica(database.id.control()).map_or(Index::ZERO, Replica::commit);
         let committed = committed.max(Index(database.barrier.load(Relaxed)));
         if let Some(fence) = self.led(group).and_then(|led| led.read_tracker.on_meta_commit(committed)) {

@@ -6,13 +6,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kotoba_consensus::{
     placement::database::Directory,
-    raft::{GroupId, Input, Message, PeerId, ReplicaId, Restored},
+    raft::{GroupId, Input, Message, PeerId, Position, ReplicaId, Restored},
 };
+use kotoba_graph::seal::Seal;
 use kotoba_storage::wal::Payload;
 
 use super::{Driver, HeldGroup, routes_of, watcher};
 use crate::{
-    handle::database::DatabaseState,
+    handle::layout::LayoutState,
     state::{applier::Job, machine::FOUNDING_LEVEL},
 };
 
@@ -22,20 +23,24 @@ const VOTE_REQUESTS_MAX: usize = 1024;
 pub(super) struct Founding {
     founders: BTreeMap<GroupId, Founder>,
     /// Those that the applier does not have yet.
-    unsent: Vec<GroupId>,
+    unsent: Vec<(GroupId, Position)>,
     /// Requests that came before their replica. Without them the first election would wait for a timeout.
     vote_requests: BTreeMap<GroupId, (Option<PeerId>, Message)>,
 }
 
 struct Founder {
     held: HeldGroup,
-    database: Arc<DatabaseState>,
+    layout: Arc<LayoutState>,
     first: Restored,
 }
 
 /// What a replica begins with, if it is a founder.
 pub(super) fn first_state(directory: &Directory, group: GroupId, id: ReplicaId) -> Option<Restored> {
-    Restored::founder(directory.founders(group, id)?.iter().copied()).ok()
+    let mut first = Restored::founder(directory.founders(group, id)?.iter().copied()).ok()?;
+    if let Some(index) = directory.first_index(group) {
+        (first.start.position.index, first.applied) = (index, index);
+    }
+    Some(first)
 }
 
 impl Founding {
@@ -43,9 +48,9 @@ impl Founding {
         self.founders.contains_key(&group)
     }
 
-    pub(super) fn add(&mut self, held: HeldGroup, database: Arc<DatabaseState>, first: Restored) {
-        self.unsent.push(held.group);
-        self.founders.insert(held.group, Founder { held, database, first });
+    pub(super) fn add(&mut self, held: HeldGroup, layout: Arc<LayoutState>, first: Restored) {
+        self.unsent.push((held.group, first.start.position));
+        self.founders.insert(held.group, Founder { held, layout, first });
     }
 
     pub(super) fn keep_vote_request(&mut self, sender: Option<PeerId>, group: GroupId, request: Message) {
@@ -65,9 +70,9 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// The first state is durable in the store.
-    pub(super) fn on_founded(&mut self, group: GroupId, digest: u128) {
+    pub(super) fn on_founded(&mut self, group: GroupId, digest: u128, seal: Seal) {
         let Some(Founder { held, first, .. }) = self.founding.founders.get_mut(&group) else { return };
-        (held.applied, held.digest, held.level) = (first.applied, digest, FOUNDING_LEVEL);
+        (held.applied, held.digest, held.level, held.seal) = (first.applied, digest, FOUNDING_LEVEL, seal);
         let queued = self.replicas.queued_writes().len();
         self.replicas.create(group, first);
         self.show_writes(queued);
@@ -75,9 +80,9 @@ impl<V: Send + 'static> Driver<V> {
 
     /// It is durable in the log too.
     pub(super) fn on_created(&mut self, group: GroupId) {
-        let Some(Founder { held, database, first }) = self.founding.founders.remove(&group) else { return };
+        let Some(Founder { held, layout, first }) = self.founding.founders.remove(&group) else { return };
         let (id, is_preferred) = (held.id, first.start.configuration.voters.first() == Some(&held.id));
-        self.hold(held, database);
+        self.hold(held, layout);
         if self.wanted(group) != Some(id) {
             return self.end_replica(group);
         }
@@ -93,8 +98,8 @@ impl<V: Send + 'static> Driver<V> {
 
     /// A founder's disk has failed. It is held like any failed replica, so that the status shows it.
     pub(super) fn abandon_founding(&mut self, group: GroupId) {
-        if let Some(Founder { held, database, .. }) = self.founding.founders.remove(&group) {
-            self.hold(held, database);
+        if let Some(Founder { held, layout, .. }) = self.founding.founders.remove(&group) {
+            self.hold(held, layout);
         }
     }
 }

@@ -12,9 +12,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{HeldGroup, read_admission::Led};
 use crate::{
-    handle::{
-        GroupHint, ProposalResult, RequestError, Responder, database::DatabaseState, status::GroupFault,
-    },
+    handle::{GroupHint, ProposalResult, RequestError, Responder, layout::LayoutState, status::GroupFault},
     state::applier::Reached,
 };
 
@@ -24,7 +22,7 @@ pub(super) struct GroupState {
     /// This node's replica.
     pub(super) id: ReplicaId,
     pub(super) hint: Arc<GroupHint>,
-    pub(super) database: Arc<DatabaseState>,
+    pub(super) layout: Arc<LayoutState>,
     /// Proposals that were appended here and when, until the applier gets their entries.
     waiting: ProposalQueue<(Instant, Responder)>,
     /// Requests that wait for the state machine.
@@ -50,11 +48,11 @@ pub(super) struct GroupState {
 }
 
 impl GroupState {
-    pub(super) fn new(held: HeldGroup, database: Arc<DatabaseState>) -> Self {
-        let HeldGroup { group: _, id, applied, digest, level, clock, is_sealed, control, fault } = held;
-        control.inspect(|control| database.learn_control(control));
+    pub(super) fn new(held: HeldGroup, layout: Arc<LayoutState>) -> Self {
+        let HeldGroup { group: _, id, applied, digest, level, clock, seal, control, fault } = held;
+        control.inspect(|control| layout.database.learn_control(control));
         let hint = Arc::new(GroupHint::default());
-        hint.set_sealed(is_sealed);
+        hint.set_seal(seal);
         hint.set_applied(applied);
         // A partition that hibernates has nothing behind its last marker.
         hint.set_digest_at(applied, digest);
@@ -72,7 +70,7 @@ impl GroupState {
             digest,
             level,
             clock,
-            database,
+            layout,
             led: None,
             acknowledged_lost: 0,
             raising: None,
@@ -157,12 +155,12 @@ impl GroupState {
     }
 
     /// The state has advanced.
-    pub(super) fn set_applied(&mut self, &Reached { group, index, digest, clock, is_sealed }: &Reached) {
+    pub(super) fn set_applied(&mut self, &Reached { group, index, digest, clock, seal }: &Reached) {
         if digest != self.digest && !group.is_control() {
-            self.database.touch();
+            self.layout.database.touch();
         }
         self.clock = clock;
-        self.hint.set_sealed(is_sealed);
+        self.hint.set_seal(seal);
         self.applied = self.applied.max(index);
         self.dispatched = self.dispatched.max(index);
         self.committed = self.committed.max(index);
@@ -178,7 +176,7 @@ impl GroupState {
 
     /// The group stopped: nobody who waits will get what they wait for.
     pub(super) fn fail(&mut self, fault: &GroupFault) {
-        self.database.advance_append_epoch();
+        self.layout.database.advance_append_epoch();
         self.hint.set_fault(fault.clone());
         self.abandon_after(Index::ZERO);
         for reply in self.applied_waiters.take_if(|_| true) {

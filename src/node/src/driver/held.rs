@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{MemberStatus, MetaGroup},
-    raft::{GroupId, Now, PeerId, ReplicaId, Restored},
+    raft::{GroupId, Index, Now, PeerId, ReplicaId, Restored},
 };
 use kotoba_graph as graph;
+use kotoba_graph::seal::Seal;
 use kotoba_host::{
     ReplicaError,
     replicas::{ReplicaSet, StoredReplica, finish_removals, has_no_trace, removal},
@@ -26,7 +27,7 @@ use kotoba_storage::{
     },
 };
 
-use super::{HeldGroup, ReplicaSettings, routes_of};
+use super::{HeldGroup, ReplicaSettings, routes_of, stateless::can_refetch};
 use crate::{
     driver::watcher,
     handle::status::{GroupFault, name_of},
@@ -41,6 +42,8 @@ pub(crate) struct Held {
     pub(crate) begun: BTreeMap<GroupId, ReplicaId>,
     /// The meta group's state as this node knew it last.
     pub(crate) meta: MetaGroup,
+    /// No later map was lost with the store.
+    pub(crate) is_map_latest: bool,
 }
 
 impl Held {
@@ -76,7 +79,18 @@ impl Held {
                 machine::forget(store, group)?;
             }
         }
-        Ok(self.meta.directory().purged_groups().try_for_each(|group| machine::forget(store, group))?)
+        let directory = self.meta.directory();
+        let stored = if directory.version() > 0 { machine::stored_groups(&store.view()) } else { Vec::new() };
+        Ok(stored
+            .into_iter()
+            .filter(|group| directory.has_ended(*group))
+            .try_for_each(|group| machine::forget(store, group))?)
+    }
+
+    fn can_refetch(&self, group: GroupId) -> bool {
+        self.is_map_latest
+            && !self.peer.is_witness_of(group)
+            && can_refetch(self.meta.state(), self.meta.level(), group)
     }
 
     /// Whether a replica has no log because it never wrote to it.
@@ -124,7 +138,11 @@ impl Held {
                 Err(error) => return Err(error.into()),
             };
             let (settings, routes) = (settings.settings(group, id), routes_of(self.meta.state(), group));
-            let damage = damage.or_else(|| match recovery.groups.get(&group) {
+            let lost_at = recovery.groups.get(&group).map(|log| log.start.position.index).filter(|start| {
+                (damage.is_some() || held.applied < *start) && *start > Index::ZERO && self.can_refetch(group)
+            });
+            held.applied = lost_at.unwrap_or(held.applied);
+            let damage = damage.filter(|_| lost_at.is_none()).or_else(|| match recovery.groups.get(&group) {
                 Some(log) => {
                     let commit = commits.get(&group).map(|point| point.position.index);
                     let stored =
@@ -144,6 +162,9 @@ impl Held {
             if let Some(fault) = &held.fault {
                 replicas.stop(group);
                 kotoba_runtime::error!("{}", fault.error(group).report());
+            } else if lost_at.is_some() && replicas.suspend(group) {
+                let fault = held.fault.insert(GroupFault::lost_state("the graph store has lost its state"));
+                kotoba_runtime::error!("{}", fault.error(group).report());
             } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_lacking) {
                 kotoba_runtime::warn!("{}: {fault}", name_of(group));
             }
@@ -161,7 +182,7 @@ fn read_state<S: GraphStore>(store: &S, held: &mut HeldGroup) -> Result<(), Stor
     }
     if !group.is_control() {
         (held.level, held.clock) = (graph::level_of(store, group)?, graph::clock_of(store, group)?);
-        held.is_sealed = graph::seal::epoch_of(store, group)?.is_sealed();
+        held.seal = Seal::of(store, group)?;
     } else if group != GroupId::META {
         held.control = machine::stored_control(store, group)?;
     }

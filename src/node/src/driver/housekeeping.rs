@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 use kotoba_consensus::{
-    placement::database::DatabaseId,
+    placement::database::LayoutId,
     raft::{GroupId, Index, ReplicaId},
 };
 use kotoba_host::replicas::Retention;
@@ -16,7 +16,10 @@ use super::{
     lag::{LagTracker, Progress},
 };
 use crate::{
-    handle::status::{GroupFault, GroupStatus},
+    handle::{
+        layout::LayoutState,
+        status::{GroupFault, GroupStatus},
+    },
     state::applier::Job,
 };
 
@@ -60,6 +63,8 @@ impl<V: Send + 'static> Driver<V> {
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
         self.evacuate_if_unfit();
+        self.hand_over_stateless(self.housekeeping.round as usize);
+        self.pace_catch_ups(&groups);
         self.spread_leaderships(&groups);
         self.raise_partitions(&groups);
         self.retry_read_trackers(&groups);
@@ -71,9 +76,9 @@ impl<V: Send + 'static> Driver<V> {
     fn groups_due(&mut self) -> Vec<GroupId> {
         self.housekeeping.round = (self.housekeeping.round + 1) % IDLE_ROUNDS;
         let is_due = |(group, state): &(&GroupId, &GroupState)| {
-            state.database.is_active()
+            state.layout.database.is_active()
                 || self.leaderships.watches(**group)
-                || DatabaseId::of(**group).0 % IDLE_ROUNDS == self.housekeeping.round
+                || LayoutId::of(**group).0 % IDLE_ROUNDS == self.housekeeping.round
         };
         self.groups.iter().filter(is_due).map(|(group, _)| *group).collect()
     }
@@ -156,6 +161,13 @@ impl<V: Send + 'static> Driver<V> {
         self.shared.disk_full.load(Relaxed) || self.segments() >= self.settings.segments_max * BUDGETS_MAX
     }
 
+    /// What the log may still grow by for followers, once half of that is used up. It falls with the square of the room, to last long.
+    pub(super) fn scarce_log_bytes(&self) -> Option<u64> {
+        let most = self.settings.segments_max * BUDGETS_MAX;
+        let left = most.saturating_sub(self.segments());
+        (1..=most / 2).contains(&left).then(|| left * self.settings.segment_bytes / (most / 2) * left)
+    }
+
     fn segments(&self) -> u64 {
         let metrics = self.wal.metrics();
         metrics.newest_segment.load(Relaxed) - metrics.oldest_segment.load(Relaxed)
@@ -177,7 +189,14 @@ impl<V: Send + 'static> Driver<V> {
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
         let unreadable = std::mem::take(&mut self.housekeeping.unreadable);
         for &(group, index) in reached.iter().chain(&witnessed) {
-            let keep_bytes = if unreadable.contains(&group) { 0 } else { keep_bytes };
+            if self.stateless.contains_key(&group) {
+                continue;
+            }
+            let keep_bytes = match () {
+                () if unreadable.contains(&group) => 0,
+                () if self.catch_ups.contains(group) => most_bytes,
+                () => keep_bytes,
+            };
             if let Some(input) =
                 self.replicas.compact(group, index, Retention { entries: 0, keep_bytes, most_bytes })
             {
@@ -187,10 +206,10 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     /// The groups of a database, by their local ids.
-    pub(super) fn status(&self, database: DatabaseId) -> Vec<GroupStatus> {
+    pub(super) fn status(&self, layout: &LayoutState) -> Vec<GroupStatus> {
         self.groups
             .iter()
-            .filter(|(group, _)| DatabaseId::of(**group) == database)
+            .filter(|(group, _)| layout.group(group.local()) == **group)
             .map(|(&group, state)| {
                 let fault = state.fault().cloned();
                 let digest = format!("{:032x}", state.digest);

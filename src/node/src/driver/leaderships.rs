@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{ReplicaPlace, balance::preferred_leaders, database::DatabaseId},
+    placement::{ReplicaPlace, balance::preferred_leaders, database::LayoutId},
     raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome},
 };
 use tokio::time::Instant;
@@ -76,7 +76,7 @@ impl<V: Send + 'static> Driver<V> {
                 .is_some_and(|replica| replica.role().role == RoleKind::Leader)
         };
         let may_move = |group: &GroupId| {
-            DatabaseId::of(*group).is_default()
+            LayoutId::of(*group).is_genesis()
                 || self.leaderships.preferred.get(group) != Some(&self.shared.peer)
         };
         let led: Vec<GroupId> = groups.iter().copied().filter(leads).filter(may_move).collect();
@@ -86,7 +86,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         let quiet = self.quiet_time();
         let of = |is_default| {
-            let groups = led.iter().filter(move |group| DatabaseId::of(**group).is_default() == is_default);
+            let groups = led.iter().filter(move |group| LayoutId::of(**group).is_genesis() == is_default);
             groups.filter_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)))
         };
         for (group, to) in Vec::from_iter(of(true).take(1).chain(of(false).take(DATABASE_TRANSFERS))) {
@@ -108,8 +108,12 @@ impl<V: Send + 'static> Driver<V> {
             self.meta.active().map(|(peer, _)| peer).filter(|peer| self.hesitates(*peer)).collect();
         let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), hesitant);
         if self.leaderships.basis != basis {
-            self.leaderships.preferred =
-                preferred_leaders(&self.meta.map, |peer| !basis.2.contains(&peer), basis.1);
+            self.leaderships.preferred = preferred_leaders(
+                &self.meta.map,
+                &self.shared.directory(),
+                |peer| !basis.2.contains(&peer),
+                basis.1,
+            );
             self.leaderships.basis = basis;
         }
     }

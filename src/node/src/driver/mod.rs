@@ -7,6 +7,7 @@
 //! with one flush. The [`ReplicaSet`] decides what may follow what; the driver only schedules its directives.
 
 mod apply;
+mod catch_up;
 mod clock;
 mod commits;
 mod directives;
@@ -28,6 +29,7 @@ mod replicas;
 mod requests;
 mod scrub;
 mod settings;
+mod stateless;
 pub(crate) mod threads;
 mod transfers;
 mod unary;
@@ -50,10 +52,11 @@ use kotoba_consensus::{
     placement::{
         MetaState,
         balance::preferred_leaders,
-        database::{ControlState, DatabaseId},
+        database::{ControlState, LayoutId},
     },
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId},
 };
+use kotoba_graph::seal::Seal;
 use kotoba_host::replicas::ReplicaSet;
 use kotoba_rpc::error::ErrorCode;
 use kotoba_storage::wal::{DiskError, WalEvent, WalHandle};
@@ -124,7 +127,7 @@ pub(crate) struct HeldGroup {
     pub(crate) level: FeatureLevel,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
-    pub(crate) is_sealed: bool,
+    pub(crate) seal: Seal,
     /// The state of a control group.
     pub(crate) control: Option<ControlState>,
     /// What is damaged.
@@ -135,7 +138,17 @@ impl HeldGroup {
     /// A replica that knows nothing.
     fn empty(group: GroupId, id: ReplicaId) -> Self {
         let (applied, level, clock) = (Index::ZERO, FeatureLevel::FIRST, Timestamp::ZERO);
-        Self { group, id, applied, digest: 0, level, clock, is_sealed: false, control: None, fault: None }
+        Self {
+            group,
+            id,
+            applied,
+            digest: 0,
+            level,
+            clock,
+            seal: Seal::default(),
+            control: None,
+            fault: None,
+        }
     }
 }
 
@@ -185,6 +198,8 @@ pub(crate) struct Driver<V> {
     reads: BTreeMap<ReadId, requests::PendingRead>,
     next_read: u64,
     founding: founding::Founding,
+    stateless: BTreeMap<GroupId, stateless::Repair>,
+    catch_ups: catch_up::CatchUps,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
     moves: members::Moves,
@@ -197,15 +212,19 @@ impl<V: Send + 'static> Driver<V> {
         let mut moves = members::Moves::default();
         moves.follow(&meta);
         let state_of = |held: HeldGroup| {
-            let database =
-                parts.shared.database(DatabaseId::of(held.group)).expect("the directory matches the map");
-            (held.group, GroupState::new(held, database))
+            let layout =
+                parts.shared.layout(LayoutId::of(held.group)).expect("the directory matches the map");
+            (held.group, GroupState::new(held, layout))
         };
         let groups: GroupMap<_> = parts.groups.into_iter().map(state_of).collect();
         let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
         groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
+        let stateless =
+            groups.iter().filter(|(_, state)| state.fault().is_some_and(GroupFault::is_lost_state));
         let driver = Self {
+            stateless: stateless.map(|(group, _)| (*group, stateless::Repair::Fetching)).collect(),
+            catch_ups: catch_up::CatchUps::default(),
             replicas: parts.replicas,
             clock: parts.clock,
             now: parts.clock.now(),
@@ -293,7 +312,8 @@ impl<V: Send + 'static> Driver<V> {
     /// At the first start of a cluster each group's preferred leader stands at once, so that leaders
     /// are spread and nobody waits for a time-out.
     fn first_campaigns(&mut self) {
-        let leaders = preferred_leaders(&self.meta.map, |_| true, FeatureLevel::CURRENT);
+        let leaders =
+            preferred_leaders(&self.meta.map, &self.shared.directory(), |_| true, FeatureLevel::CURRENT);
         let first: Vec<GroupId> = leaders
             .into_iter()
             .filter_map(|(group, leader)| (leader == self.shared.peer).then_some(group))
@@ -351,6 +371,10 @@ impl<V: Send + 'static> Driver<V> {
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         kotoba_runtime::error!("{}", fault.error(group).report());
+        if self.stateless.remove(&group).is_some() {
+            // So that an import under way is not taken for its leader's snapshot.
+            self.replicas.stop(group);
+        }
         if let Some(state) = self.groups.get_mut(&group) {
             state.fail(fault);
         }
@@ -421,8 +445,10 @@ impl<V: Send + 'static> Driver<V> {
             }
             Command::PeerClosed(peer) => self.step(NodeInput::PeerClosed(peer)),
             Command::HealthChanged => self.evacuate_if_unfit(),
-            Command::Status(database, reply) => {
-                let _ = reply.send(self.status(database));
+            Command::Status(layout, reply) => _ = reply.send(self.status(&layout)),
+            Command::HasLeftovers(reply) => _ = reply.send(self.has_leftovers()),
+            Command::ImportState { group, position, file, reply } => {
+                self.import_state(group, position, file, reply);
             }
             Command::ScrubLog { request, reply } => _ = reply.send(self.scrub_log(request)),
             Command::ScrubSnapshots(reply) => self.scrub_snapshots(reply),

@@ -2,7 +2,7 @@
 
 use kotoba_consensus::{
     multiraft::NodeOutput,
-    placement::{PartitionId, database::DatabaseId},
+    placement::PartitionId,
     raft::{BusyReason, GroupId, Output, Refusal, RoleKind, RoleReport, WriteFault},
 };
 use kotoba_rpc::{error::ErrorCode, types::ClusterEvent};
@@ -21,7 +21,7 @@ impl<V: Send + 'static> Driver<V> {
         if let NodeOutput::Group { group, output: Output::Write(_) } = output
             && let Some(state) = self.groups.get(&group)
         {
-            state.database.advance_append_epoch();
+            state.layout.database.advance_append_epoch();
         }
         let queued = self.replicas.queued_writes().len();
         match self.replicas.process(output) {
@@ -64,10 +64,15 @@ impl<V: Send + 'static> Driver<V> {
         let leader = report.leader.and_then(|leader| self.replicas.node().peer_of(group, leader));
         let Some(state) = self.groups.get_mut(&group) else { return };
         let before = state.hint.leader();
+        let is_reported =
+            group == GroupId::META || state.layout.database.id.is_default() && state.layout.is_serving();
+        if self.stateless.contains_key(&group) {
+            return;
+        }
         state.hint.set_role(report.role, report.term, leader);
         if report.role == RoleKind::Leader {
             // It may inherit abandoned locks, or an unfinished schema change.
-            state.database.touch();
+            state.layout.database.touch();
             self.dispatch(group);
             self.begin_to_lead(group, report.term);
         } else {
@@ -80,11 +85,11 @@ impl<V: Send + 'static> Driver<V> {
         kotoba_runtime::debug!(%group, role = ?report.role, term = %report.term, ?leader, "role changed");
         if let Some(leader) = leader
             && before != Some(leader)
-            && DatabaseId::of(group).is_default()
+            && is_reported
             && let Some(member) = self.meta.members.get(&leader)
         {
             let node = member.node.clone();
-            let event = match PartitionId::of_group(group) {
+            let event = match PartitionId::of_group(group.local()) {
                 None => ClusterEvent::LeaderElected(node),
                 Some(partition) => ClusterEvent::PartitionLeaderElected(partition, node),
             };

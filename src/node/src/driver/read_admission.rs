@@ -60,7 +60,7 @@ impl<V: Send + 'static> Driver<V> {
         if state.led.as_ref().is_some_and(|led| led.term == term) {
             return;
         }
-        state.database.append_counts().on_elected();
+        state.layout.database.append_counts().on_elected();
         if let Some(before) = state.led.replace(Led::new(term, inherited)) {
             before.end();
         }
@@ -77,7 +77,7 @@ impl<V: Send + 'static> Driver<V> {
         if led.read_tracker.needs_timestamp() && !led.is_asked {
             led.is_asked = true;
             // A stopping node needs no timestamp.
-            let _ = state.database.timestamps_wanted.send((group.local(), led.term));
+            let _ = state.layout.timestamps_wanted.send((group.local(), led.term));
         }
         if opens {
             for (timestamp, reader) in std::mem::take(&mut led.waiting) {
@@ -158,7 +158,7 @@ impl<V: Send + 'static> Driver<V> {
         let Some(led) = &mut state.led else {
             return refuse(reader, RequestError::Refused(Refusal::NotLeader(None)));
         };
-        state.database.touch();
+        state.layout.database.touch();
         led.waiting.push((timestamp, reader));
         self.poll_read_tracker(group);
     }
@@ -186,11 +186,11 @@ impl<V: Send + 'static> Driver<V> {
     ) {
         // Gathered proposals would precede the commit in the log.
         self.propose_for(primary);
-        let Some(database) = self.groups.get(&primary).map(|state| Arc::clone(&state.database)) else {
+        let Some(layout) = self.groups.get(&primary).map(|state| Arc::clone(&state.layout)) else {
             return drop(reply.send(Err(RequestError::NotHere)));
         };
         // Also the partitions that were not read: one may be the primary of an intent that was met.
-        let mut partitions = database.id.groups(database.partitions).skip(1);
+        let (database, mut partitions) = (&layout.database, layout.id.groups(layout.partitions));
         let leads_all = partitions.all(|group| {
             self.replicas.node().replica(group).is_some_and(is_only_voter)
                 && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     multiraft::Routes,
-    placement::{MetaState, database::DatabaseId},
+    placement::{MetaState, database::LayoutId},
     raft::{GroupId, ReplicaId, Restored},
 };
 use kotoba_rpc::error::ErrorCode;
@@ -14,7 +14,7 @@ use kotoba_rpc::error::ErrorCode;
 use super::{Driver, HeldGroup, founding::first_state, groups::GroupState};
 use crate::{
     driver::watcher,
-    handle::{database::DatabaseState, status::GroupFault},
+    handle::{layout::LayoutState, status::GroupFault},
 };
 
 impl<V: Send + 'static> Driver<V> {
@@ -79,25 +79,28 @@ impl<V: Send + 'static> Driver<V> {
         {
             return;
         }
-        // In this order: a purge takes the state away first. The next map then lacks the group.
+        // The directory may be ahead of the map. The next map then lacks the group.
         let directory = self.shared.directory();
-        let Some(database) = self.shared.database(DatabaseId::of(group)) else { return };
+        let Some(layout) = self.shared.layout(LayoutId::of(group)).filter(|_| !directory.has_ended(group))
+        else {
+            return;
+        };
         if self.forgotten.remove(&group) == Some(id) && !mutant!(M278) {
-            self.hold(HeldGroup::empty(group, id), database);
+            self.hold(HeldGroup::empty(group, id), layout);
             let what = "this node lost its map of replicas, and with it what this one may have promised";
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));
         }
         if let Some(first) = first_state(&directory, group, id) {
-            return self.founding.add(HeldGroup::empty(group, id), database, first);
+            return self.founding.add(HeldGroup::empty(group, id), layout, first);
         }
         let settings = self.settings.replica.settings(group, id);
         kotoba_runtime::info!(%group, replica = %id, "a new replica begins");
         self.replicas.begin(self.now, group, settings, Restored::default(), routes_of(&self.meta, group));
-        self.hold(HeldGroup::empty(group, id), database);
+        self.hold(HeldGroup::empty(group, id), layout);
     }
 
-    pub(super) fn hold(&mut self, held: HeldGroup, database: Arc<DatabaseState>) {
-        let (group, state) = (held.group, GroupState::new(held, database));
+    pub(super) fn hold(&mut self, held: HeldGroup, layout: Arc<LayoutState>) {
+        let (group, state) = (held.group, GroupState::new(held, layout));
         let hint = Arc::clone(&state.hint);
         self.groups.insert(group, state);
         self.shared.hints.write().expect("no holder of this lock panics").insert(group, hint);
@@ -113,6 +116,7 @@ impl<V: Send + 'static> Driver<V> {
         self.shared.hints.write().expect("no holder of this lock panics").remove(&group);
         let queued = self.replicas.queued_writes().len();
         self.commits.forget(group);
+        self.stateless.remove(&group);
         self.replicas.remove(group);
         self.show_writes(queued);
         self.shared.changes.send_modify(|changes| *changes += 1);

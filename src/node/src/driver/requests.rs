@@ -9,7 +9,7 @@ use kotoba_base::{
 };
 use kotoba_consensus::{
     multiraft::NodeInput,
-    placement::database::DatabaseId,
+    placement::database::LayoutId,
     raft::{
         Body, BusyReason, GroupId, Index, Input, Message, PeerId, Position, ReadId, ReadMode, Refusal, Term,
     },
@@ -90,7 +90,7 @@ impl<V: Send + 'static> Driver<V> {
         if let Some(fault) = state.fault() {
             return responder.answer(Err(RequestError::Faulted(fault.clone())));
         }
-        if self.replicas.backlog(group) > BACKLOG_MAX {
+        if self.replicas.backlog(group) > BACKLOG_MAX || !self.catch_ups.admits(group, entry.len() as u64) {
             let busy = RequestError::Refused(Refusal::Busy(BusyReason::UncommittedBytes));
             return responder.answer(Err(busy));
         }
@@ -161,7 +161,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         if !gathered.entries.is_empty() {
             if let Some(state) = self.groups.get(&group).filter(|_| !group.is_control()) {
-                state.database.append_counts().on_appended(gathered.changes);
+                state.layout.database.append_counts().on_appended(gathered.changes);
             }
             self.propose(group, gathered, prefixed);
         }
@@ -287,7 +287,7 @@ impl<V: Send + 'static> Driver<V> {
         payload: Payload,
     ) {
         if matches!(message.body, Body::VoteAsk(_))
-            && !DatabaseId::of(group).is_default()
+            && !LayoutId::of(group).is_genesis()
             && !self.groups.contains_key(&group)
         {
             return self.founding.keep_vote_request(sender, group, message);

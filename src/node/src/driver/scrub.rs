@@ -28,6 +28,11 @@ impl<V: Send + 'static> Driver<V> {
         self.builder.send(BuildJob::Scrub { applied: self.applied_indexes(), reply });
     }
 
+    pub(super) fn has_leftovers(&self) -> bool {
+        let directory = self.shared.directory();
+        self.replicas.has_removals() || self.groups.keys().any(|group| directory.has_ended(*group))
+    }
+
     fn applied_indexes(&self) -> Vec<(GroupId, Index)> {
         self.replicas.node().groups().map(|(group, replica)| (group, replica.status().applied)).collect()
     }

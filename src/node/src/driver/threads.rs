@@ -13,6 +13,7 @@ use crate::{
     handle::{Shared, metrics::Metrics},
     state::{
         applier::{Applier, ApplyEvent, Job},
+        map_file::MapFile,
         snapshots::SnapshotEvent,
         views::KeptViews,
         worker::{Worker, no_thread},
@@ -37,6 +38,7 @@ pub(crate) fn snapshot_report(
 pub(crate) fn start_applier<S: GraphStore>(
     store: &S,
     living: SharedLiveNodes,
+    map_file: MapFile,
     views: &Arc<KeptViews<S::View>>,
     shared: &Arc<Shared>,
     room: &Arc<DiskSpaceMonitor>,
@@ -53,8 +55,14 @@ pub(crate) fn start_applier<S: GraphStore>(
         // A driver that is gone needs no reports.
         let _ = events.send(Event::Apply(event));
     };
-    let mut applier =
-        Applier::new(store.clone(), living, Arc::clone(views), Arc::clone(shared), Box::new(report));
+    let mut applier = Applier::new(
+        store.clone(),
+        living,
+        map_file,
+        Arc::clone(views),
+        Arc::clone(shared),
+        Box::new(report),
+    );
     Worker::start_behind(gate, "applier", move |job| applier.run(job), obituary(died)).map_err(no_thread)
 }
 

@@ -7,18 +7,18 @@ use std::sync::{
 
 use kotoba_consensus::{
     placement::{
-        MetaState, Register, Registers, TimeAnchors,
+        Register, Registers, TimeAnchors,
         database::{ControlState, DatabaseId},
     },
-    raft::{GroupId, Index, Term},
+    raft::Index,
 };
+use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{AppendCounts, Timestamp};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::timestamp_age::TimestampAge;
 
-/// New leaders of partitions, each of which needs a timestamp. The group ids are local.
-pub type TimestampsWanted = mpsc::UnboundedReceiver<(GroupId, Term)>;
+pub(crate) const OVER_QUOTA: &str = "exceeds its quota";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -26,8 +26,8 @@ pub enum Phase {
     Active,
     /// Its periodic tasks wait without a timer.
     Idle,
-    /// The same, and clients are refused.
-    Dropped,
+    /// The same, and clients are refused: it is dropped, or an incomplete copy.
+    Closed,
     Purged,
 }
 
@@ -35,7 +35,6 @@ pub enum Phase {
 pub struct DatabaseState {
     pub id: DatabaseId,
     pub name: Arc<str>,
-    pub(crate) partitions: u32,
     /// The upper bound of the reserved timestamps. It only rises.
     pub reserved: AtomicU64,
     pub(crate) known: AtomicU64,
@@ -45,8 +44,6 @@ pub struct DatabaseState {
     pub scrubbed: AtomicU64,
     /// The control group's registers, as far as they are known here. Their version only rises.
     pub registers: watch::Sender<Arc<Registers>>,
-    pub(crate) timestamps_wanted: mpsc::UnboundedSender<(GroupId, Term)>,
-    untaken: Mutex<Option<TimestampsWanted>>,
     /// The highest fence that has held back a write here.
     pub blocking_fence: watch::Sender<Index>,
     /// A committed index of the control group, which a replica here may not know of yet.
@@ -54,8 +51,7 @@ pub struct DatabaseState {
     /// Rises before one of its logs on this node grows, and when a replica fails.
     pub append_epoch: AtomicU64,
     append_counts: Mutex<AppendCounts>,
-    /// The cluster's state with this database's map.
-    view: Mutex<Option<Arc<MetaState>>>,
+    pub(super) is_over_quota: AtomicBool,
     phase: watch::Sender<Phase>,
     /// Follows `phase`, and is cheaper to read.
     is_active: AtomicBool,
@@ -64,34 +60,25 @@ pub struct DatabaseState {
 }
 
 impl DatabaseState {
-    pub(crate) fn new(id: DatabaseId, name: &str, partitions: u32) -> Arc<Self> {
-        let (timestamps_wanted, receiver) = mpsc::unbounded_channel();
+    pub(crate) fn new(id: DatabaseId, name: &str) -> Arc<Self> {
         Arc::new(Self {
             id,
             name: name.into(),
-            partitions,
             reserved: 0.into(),
             known: 0.into(),
             timestamp_age: TimestampAge::default(),
             anchors: RwLock::default(),
             scrubbed: 0.into(),
             registers: watch::Sender::default(),
-            timestamps_wanted,
-            untaken: Mutex::new(Some(receiver)),
             blocking_fence: watch::Sender::default(),
             barrier: 0.into(),
             append_epoch: 0.into(),
             append_counts: Mutex::default(),
-            view: Mutex::default(),
+            is_over_quota: false.into(),
             phase: watch::Sender::new(if id.is_default() { Phase::Active } else { Phase::Idle }),
             is_active: id.is_default().into(),
             was_used: id.is_default().into(),
         })
-    }
-
-    /// Only the first call gets them: a database has one oracle and one coordinator on a node.
-    pub fn take_timestamps_wanted(&self) -> Option<TimestampsWanted> {
-        self.untaken.lock().expect("no holder of this lock panics").take()
     }
 
     pub(crate) fn advance_append_epoch(&self) {
@@ -156,20 +143,16 @@ impl DatabaseState {
         ControlState { reserved: self.reserved.load(Ordering::Acquire), registers, anchors }
     }
 
-    pub(super) fn view_of(&self, meta: &MetaState) -> Arc<MetaState> {
-        let mut view = self.view.lock().expect("no holder of this lock panics");
-        view.take_if(|view| view.map.epoch < meta.map.epoch);
-        Arc::clone(view.get_or_insert_with(|| {
-            let (members, announced, zones) =
-                (meta.members.clone(), meta.announced.clone(), meta.zones.clone());
-            Arc::new(MetaState {
-                map: meta.map.of_database(self.id, self.partitions),
-                members,
-                announced,
-                zones,
-                ..*meta
-            })
-        }))
+    /// Refuses a write that does more than delete, while the database exceeds its quota.
+    pub fn check_quota(&self, only_deletes: impl FnOnce() -> bool) -> Result<(), ClusterError> {
+        if !self.is_over_quota.load(Ordering::Relaxed) || only_deletes() {
+            return Ok(());
+        }
+        let what = format!(
+            "database {} {OVER_QUOTA}: delete data and shorten the retention of its history, or raise quotaMiB",
+            self.name
+        );
+        Err(ClusterError::new(ErrorCode::TooLarge, what))
     }
 
     pub fn phase(&self) -> Phase {
@@ -221,6 +204,6 @@ impl DatabaseState {
 
     /// Waits until clients may no longer use it.
     pub async fn closed(&self) {
-        self.until(|phase| matches!(phase, Phase::Dropped | Phase::Purged)).await;
+        self.until(|phase| matches!(phase, Phase::Closed | Phase::Purged)).await;
     }
 }

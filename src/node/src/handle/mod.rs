@@ -10,45 +10,47 @@ pub mod disks;
 mod errors;
 pub mod fence;
 pub(crate) mod flushes;
+mod hint;
+pub mod layout;
 pub mod metrics;
 mod recency;
 mod shared;
 pub mod status;
 pub(crate) mod timestamp_age;
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, OnceLock,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
 };
 
 use bytes::Bytes;
 pub use errors::of_request;
 use futures_util::future::BoxFuture;
+pub use hint::GroupHint;
 pub(crate) use kotoba_base::limits::COMMANDS_WAITING_MAX;
 use kotoba_consensus::{
-    placement::{LevelRefusal, MetaOutcome, MetaState, database::DatabaseId},
+    placement::{
+        LevelRefusal, MetaOutcome, MetaState,
+        database::{DatabaseId, LayoutId},
+    },
     raft::{
-        Body, GroupId, Index, Message, PeerId, ReadMode, Refusal, ReplicaId, RoleKind, Term, TransferOutcome,
+        Body, GroupId, Index, Message, PeerId, Position, ReadMode, Refusal, ReplicaId, Term, TransferOutcome,
     },
 };
 use kotoba_graph::{Outcome, single::Report, transaction::Answer};
 use kotoba_rpc::{
-    error::{ClusterError, ErrorCode},
-    types::{HealthProblem, Staleness},
+    self,
+    types::HealthProblem,
     wire::{GroupMembers, InboundFrame},
 };
-use kotoba_runtime::clock;
 use kotoba_txn::{LeaderWindow, SingleNodeCommit, Timestamp, WriteScope};
 pub use shared::Shared;
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::Instant,
-};
+use tokio::sync::{mpsc, oneshot};
 
 use self::{
     database::{DatabaseState, Phase},
     fence::FenceCommand,
-    recency::Recency,
+    layout::{LayoutState, Stage},
     status::{GroupFault, GroupStatus},
 };
 
@@ -104,20 +106,25 @@ pub enum Command {
     PeerClosed(PeerId),
     /// [`Shared::health`] has changed.
     HealthChanged,
-    /// What this node's groups of a database are doing.
-    Status(DatabaseId, oneshot::Sender<Vec<GroupStatus>>),
+    /// What this node's groups of a layout are doing.
+    Status(Arc<LayoutState>, oneshot::Sender<Vec<GroupStatus>>),
     /// Go on removing from the log's files what was applied at the first such request; answered with whether that is done.
     ScrubLog { request: u64, reply: oneshot::Sender<bool> },
     /// Remove the snapshot files of earlier states; answered with whether that has succeeded.
     ScrubSnapshots(oneshot::Sender<bool>),
+    /// Whether replicas of deleted layouts are still here.
+    HasLeftovers(oneshot::Sender<bool>),
+    /// Give a replica that has lost its state the one in this file; answered when it has, with false if its log does not
+    /// continue that yet, and not at all after a failure.
+    ImportState { group: GroupId, position: Position, file: PathBuf, reply: oneshot::Sender<bool> },
     /// Flush, persist and stop.
     Stop(oneshot::Sender<()>),
 }
 
 impl Command {
     /// Replaces a database's local group ids by global ones.
-    fn globalize(&mut self, database: DatabaseId) {
-        let map = |group: &mut GroupId| *group = database.group(*group);
+    fn globalize(&mut self, layout: &LayoutState) {
+        let map = |group: &mut GroupId| *group = layout.group(*group);
         match self {
             Self::Propose { group, .. }
             | Self::Read { group, .. }
@@ -125,6 +132,7 @@ impl Command {
             | Self::LeaderTimestamp { group, .. }
             | Self::Transfer { group, .. }
             | Self::Consensus { group, .. }
+            | Self::ImportState { group, .. }
             | Self::TakeOut { group, .. } => map(group),
             Self::Enter { group, single_node, .. } => {
                 single_node.iter_mut().flat_map(|commit| &mut commit.1).chain([group]).for_each(map);
@@ -139,6 +147,7 @@ impl Command {
             | Self::PeerClosed(_)
             | Self::HealthChanged
             | Self::Status(..)
+            | Self::HasLeftovers(_)
             | Self::ScrubLog { .. }
             | Self::ScrubSnapshots(_)
             | Self::Stop(_) => {}
@@ -232,189 +241,110 @@ pub enum RequestError {
     Stopping,
 }
 
-/// Hints about one group, updated by the driver.
-#[derive(Debug, Default)]
-pub struct GroupHint {
-    /// The leader's peer number; 0 where none is known.
-    leader: AtomicU64,
-    term: AtomicU64,
-    applied: AtomicU64,
-    /// The commit index that the replica started with.
-    replay_end: AtomicU64,
-    role: AtomicU64,
-    is_sealed: AtomicBool,
-    fault: OnceLock<GroupFault>,
-    recency: Mutex<Recency>,
-    /// Where members last compared their states, and the state digest there.
-    compared: Mutex<(Index, u128)>,
+/// How long a background task runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    Database,
+    Layout,
+    /// The same, but not while it is loading.
+    Service,
 }
 
-impl GroupHint {
-    pub(crate) fn leader(&self) -> Option<PeerId> {
-        match self.leader.load(Ordering::Relaxed) {
-            0 => None,
-            peer => Some(PeerId(peer)),
-        }
-    }
-
-    pub fn term(&self) -> Term {
-        Term(self.term.load(Ordering::Relaxed))
-    }
-
-    pub fn applied(&self) -> Index {
-        Index(self.applied.load(Ordering::Acquire))
-    }
-
-    pub fn leads(&self) -> bool {
-        self.role.load(Ordering::Relaxed) == 1
-    }
-
-    pub(crate) fn set_role(&self, role: RoleKind, term: Term, leader: Option<PeerId>) {
-        self.leader.store(leader.map_or(0, |peer| peer.0), Ordering::Relaxed);
-        self.term.store(term.0, Ordering::Relaxed);
-        self.role.store(u64::from(role == RoleKind::Leader), Ordering::Relaxed);
-    }
-
-    /// Why this node's replica is out of service, where it is.
-    pub fn fault(&self) -> Option<&GroupFault> {
-        self.fault.get()
-    }
-
-    /// The replica is out of service from now on.
-    pub(crate) fn set_fault(&self, fault: GroupFault) {
-        // What failed first is what is told.
-        let _ = self.fault.set(fault);
-        self.leader.store(0, Ordering::Relaxed);
-        self.role.store(0, Ordering::Relaxed);
-    }
-
-    /// The leader named an index, asked at this moment of the node's clock.
-    pub(crate) fn confirmed(&self, asked: Instant, index: Index) {
-        self.recency().confirmed(asked, index, self.applied());
-    }
-
-    /// How old the state here may be, and whether it is time to ask the leader again.
-    pub(crate) fn staleness(&self) -> (Staleness, bool) {
-        let (now, applied) = (clock::now(), self.applied());
-        let mut recency = self.recency();
-        (recency.staleness(now, applied), recency.take_turn(now))
-    }
-
-    fn recency(&self) -> MutexGuard<'_, Recency> {
-        self.recency.lock().expect("no holder of this lock panics")
-    }
-
-    /// The state digest here at a marker for comparisons, where that was the last one.
-    pub fn digest_at(&self, marker: Index) -> Option<u128> {
-        let (index, digest) = *self.compared.lock().expect("no holder of this lock panics");
-        (index == marker).then_some(digest)
-    }
-
-    /// Others may compare the state here with theirs.
-    pub(crate) fn set_digest_at(&self, marker: Index, digest: u128) {
-        *self.compared.lock().expect("no holder of this lock panics") = (marker, digest);
-    }
-
-    pub(crate) fn set_replay_end(&self, index: Index) {
-        self.replay_end.store(index.0, Ordering::Release);
-    }
-
-    /// Whether entries that were committed before the restart are still to be applied.
-    pub fn is_replaying(&self) -> bool {
-        self.applied().0 < self.replay_end.load(Ordering::Acquire)
-    }
-
-    /// Call this before [`Self::set_applied`].
-    pub(crate) fn set_sealed(&self, is_sealed: bool) {
-        self.is_sealed.store(is_sealed, Ordering::Release);
-    }
-
-    pub(crate) fn set_applied(&self, index: Index) {
-        self.applied.store(index.0, Ordering::Release);
-    }
-}
-
-/// A cheap reference to a running node's driver, for one database. It takes local group ids, so [`GroupId::META`] stands for the
+/// A cheap reference to a running node's driver, for one layout of a database. It takes local group ids, so [`GroupId::META`] stands for the
 /// database's control group.
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
     pub commands: mpsc::Sender<Command>,
     pub shared: Arc<Shared>,
     pub database: Arc<DatabaseState>,
+    pub layout: Arc<LayoutState>,
 }
 
 impl NodeHandle {
-    /// The handle of the default database.
+    /// The handle of the genesis layout.
     pub(crate) fn new(commands: mpsc::Sender<Command>, shared: Arc<Shared>) -> Self {
-        Self { commands, database: Arc::clone(&shared.default_database), shared }
+        let layout = shared.layout(LayoutId::GENESIS).expect("the default database is never purged");
+        Self { commands, database: Arc::clone(&layout.database), layout, shared }
     }
 
-    /// `None`: the database is purged, or not known yet.
-    pub fn of_database(&self, id: DatabaseId) -> Option<Self> {
+    /// `None`: the layout is deleted, or not known yet.
+    pub fn of_layout(&self, id: LayoutId) -> Option<Self> {
+        let layout = self.shared.layout(id)?;
         Some(Self {
             commands: self.commands.clone(),
             shared: Arc::clone(&self.shared),
-            database: self.shared.database(id)?,
+            database: Arc::clone(&layout.database),
+            layout,
         })
     }
 
-    /// Runs a background task until the database is purged. That of an idle database also has to be told when the node stops.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_boxed(Box::pin(task));
+    /// The layout that has replaced this one.
+    pub fn successor(&self) -> Option<LayoutId> {
+        let current =
+            self.layout.is_replaced().then(|| Some(self.shared.directory().get(self.database.id)?.layout))?;
+        current.filter(|current| *current != self.layout.id)
     }
 
-    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
-        if self.database.id.is_default() {
-            return drop(kotoba_runtime::spawn(task));
-        }
-        let Self { commands, database, .. } = self.clone();
+    /// Runs a background task from when the layout is loaded until it is deleted.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_for(Lifetime::Service, Box::pin(task));
+    }
+
+    /// The task of an idle database also has to be told when the node stops.
+    pub fn spawn_for(&self, lifetime: Lifetime, task: BoxFuture<'static, ()>) {
+        let Self { commands, database, layout, .. } = self.clone();
         kotoba_runtime::spawn(async move {
+            let running = async {
+                layout.until(|stage| stage != Stage::Loading || lifetime != Lifetime::Service).await;
+                if lifetime != Lifetime::Service || !layout.is_replaced() {
+                    task.await;
+                }
+            };
             tokio::select! {
                 biased;
-                () = task => {}
-                () = commands.closed() => {}
-                () = database.until(|phase| phase == Phase::Purged) => {}
+                () = running => {}
+                () = commands.closed(), if !layout.id.is_genesis() => {}
+                () = layout.until(|stage| stage == Stage::Deleted), if lifetime != Lifetime::Database => {}
+                () = database.until(|phase| phase == Phase::Purged), if lifetime == Lifetime::Database => {}
             }
         });
     }
 
-    /// A strong reader checks this once the replica has applied its read index: this node may not have heard of a drop.
-    pub fn check_seal(&self, group: GroupId) -> Result<(), ClusterError> {
-        let is_sealed = || self.hint(group).is_none_or(|hint| hint.is_sealed.load(Ordering::Acquire));
-        if !self.database.id.is_default() && is_sealed() && !mutant!(M441) {
-            return Err(ClusterError::new(
-                ErrorCode::Unavailable,
-                "the database is being dropped or started",
-            ));
-        }
-        Ok(())
+    /// Whether a replica's seal refuses a snapshot, or without one the latest state. A strong reader asks once the replica has applied
+    /// its read index: this node may not have heard of a drop or a switch.
+    pub fn is_sealed(&self, group: GroupId, snapshot: Option<Timestamp>) -> bool {
+        let limit = self.hint(group).map_or(0, |hint| hint.seal_limit.load(Ordering::Acquire));
+        limit != u64::MAX && snapshot.is_none_or(|snapshot| snapshot.0 >= limit) && !mutant!(M441)
     }
 
-    /// The global ids of this node's replicas that are out of service, in all databases but this one.
+    /// The global ids of this node's replicas that are out of service, in all layouts but this one.
     pub fn failed_in_other_databases(&self) -> Vec<GroupId> {
         let failed =
             self.all_hints().into_iter().filter(|(_, hint)| hint.fault().is_some()).map(|(group, _)| group);
-        failed.filter(|group| DatabaseId::of(*group) != self.database.id).collect()
+        failed.filter(|group| self.layout.group(group.local()) != *group).collect()
+    }
+
+    /// The global ids of this node's replicas that have lost only their state, and what each had applied.
+    pub fn lost_states(&self) -> Vec<(GroupId, Index)> {
+        let hints = self.shared.hints.read().expect("no holder of this lock panics");
+        let lost = hints.iter().filter(|(_, hint)| hint.fault().is_some_and(GroupFault::is_lost_state));
+        lost.map(|(group, hint)| (*group, hint.applied())).collect()
+    }
+
+    /// Sends a command whose answer is yes or no.
+    pub async fn ask(
+        &self,
+        command: impl FnOnce(oneshot::Sender<bool>) -> Command,
+    ) -> Result<bool, RequestError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply)).await?;
+        answer.await.map_err(|_| RequestError::Stopping)
     }
 
     /// This node's replicas of all databases, by their global ids.
     pub fn all_hints(&self) -> Vec<(GroupId, Arc<GroupHint>)> {
         let hints = self.shared.hints.read().expect("no holder of this lock panics");
         hints.iter().map(|(group, hint)| (*group, Arc::clone(hint))).collect()
-    }
-
-    /// See [`Command::ScrubLog`].
-    pub async fn scrub_log(&self, request: u64) -> Result<bool, RequestError> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::ScrubLog { request, reply }).await?;
-        answer.await.map_err(|_| RequestError::Stopping)
-    }
-
-    /// See [`Command::ScrubSnapshots`].
-    pub async fn scrub_snapshots(&self) -> Result<bool, RequestError> {
-        let (reply, answer) = oneshot::channel();
-        self.send(Command::ScrubSnapshots(reply)).await?;
-        answer.await.map_err(|_| RequestError::Stopping)
     }
 
     /// An index at or above every write to a group that was completed before the call. A replica that follows a
@@ -481,9 +411,8 @@ impl NodeHandle {
     /// needed.
     pub async fn hand_over(&self) {
         let led = self.all_hints().into_iter().filter(|(_, hint)| hint.leads());
-        let led = led.filter_map(|(group, hint)| {
-            Some((self.of_database(DatabaseId::of(group))?, group.local(), hint))
-        });
+        let led =
+            led.filter_map(|(group, hint)| Some((self.of_layout(LayoutId::of(group))?, group.local(), hint)));
         let handing_over = led.map(|(handle, group, hint)| {
             kotoba_runtime::spawn(async move {
                 let mut changes = handle.shared.changes.subscribe();
@@ -504,17 +433,17 @@ impl NodeHandle {
     /// What this node's groups of the database are doing.
     pub async fn status(&self) -> Result<Vec<GroupStatus>, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(Command::Status(self.database.id, reply)).await?;
+        self.send(Command::Status(Arc::clone(&self.layout), reply)).await?;
         answer.await.map_err(|_| RequestError::Stopping)
     }
 
     pub(crate) fn try_send(&self, mut command: Command) -> Result<(), mpsc::error::TrySendError<()>> {
-        command.globalize(self.database.id);
+        command.globalize(&self.layout);
         self.commands.try_reserve().map(|permit| permit.send(command))
     }
 
     pub async fn send(&self, mut command: Command) -> Result<(), RequestError> {
-        command.globalize(self.database.id);
+        command.globalize(&self.layout);
         self.commands.send(command).await.map_err(|_| RequestError::Stopping)
     }
 
@@ -530,34 +459,18 @@ impl NodeHandle {
             .hints
             .read()
             .expect("no holder of this lock panics")
-            .get(&self.database.id.group(group))
+            .get(&self.layout.group(group))
             .cloned()
     }
 
-    /// The meta group's state as applied here, with the database's map. That of the default database has all other groups too.
+    /// The meta group's state as applied here, with the layout's map. That of the genesis layout has all other groups too.
     pub fn meta(&self) -> Arc<MetaState> {
         let meta = self.shared.meta();
-        if self.database.id.is_default() { meta } else { self.database.view_of(&meta) }
+        if self.layout.id.is_genesis() { meta } else { self.layout.view_of(&meta) }
     }
 }
 
 /// Whether a message answers a unary call of the given kind.
 pub(crate) fn answers(body: &Body) -> bool {
     matches!(body, Body::VoteReply(_) | Body::AppendReply(_) | Body::BeatReply(_))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_grows_older_while_the_machine_is_suspended() {
-        let hint = GroupHint::default();
-        hint.confirmed(clock::now(), Index::ZERO);
-        let hour = std::time::Duration::from_secs(3600);
-        clock::suspend(hour);
-        let (staleness, ask) = hint.staleness();
-        assert!(staleness.age.is_some_and(|age| age >= hour), "{staleness:?}");
-        assert!(ask);
-    }
 }

@@ -13,7 +13,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{
         MetaGroup, MetaState, Plan,
-        database::{DEFAULT_NAME, DatabaseId, Directory},
+        database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
         health::HealthView,
     },
     raft::{GroupMap, PeerId},
@@ -27,6 +27,7 @@ use super::{
     database::{DatabaseState, Phase},
     disks::Disks,
     flushes::FlushTimer,
+    layout::LayoutState,
     metrics::Metrics,
 };
 
@@ -36,8 +37,8 @@ pub struct Shared {
     /// The members that are marked absent. Never older than `meta`, like the next two.
     absent: RwLock<BTreeSet<PeerId>>,
     pub directory: watch::Sender<Arc<Directory>>,
-    /// Those of the directory.
-    databases: RwLock<BTreeMap<DatabaseId, Arc<DatabaseState>>>,
+    /// Those of the directory, and the home layout of each database.
+    layouts: RwLock<BTreeMap<LayoutId, Arc<LayoutState>>>,
     /// The default database. Its registers also have the cluster's users and settings.
     pub default_database: Arc<DatabaseState>,
     /// The cluster's feature level, as far as it is known here. It only rises.
@@ -67,16 +68,18 @@ pub struct Shared {
 
 impl Shared {
     pub(crate) fn new(peer: PeerId, meta: MetaGroup, log: Arc<WalMetrics>, metrics: Metrics) -> Arc<Self> {
+        let default_database = DatabaseState::new(DatabaseId::DEFAULT, DEFAULT_NAME);
+        let genesis = LayoutState::new(
+            LayoutId::GENESIS,
+            Arc::clone(&default_database),
+            meta.state().map.partition_count,
+        );
         let shared = Self {
             meta: RwLock::new(Arc::new(meta.state().clone())),
             absent: RwLock::default(),
             directory: watch::Sender::default(),
-            databases: RwLock::default(),
-            default_database: DatabaseState::new(
-                DatabaseId::DEFAULT,
-                DEFAULT_NAME,
-                meta.state().map.partition_count,
-            ),
+            layouts: RwLock::new([(genesis.id, genesis)].into()),
+            default_database,
             level: 0.into(),
             hints: RwLock::default(),
             log,
@@ -114,12 +117,9 @@ impl Shared {
         Arc::clone(&self.directory.borrow())
     }
 
-    /// `None`: it is purged, or not known yet.
-    pub fn database(&self, id: DatabaseId) -> Option<Arc<DatabaseState>> {
-        if id.is_default() {
-            return Some(Arc::clone(&self.default_database));
-        }
-        self.databases.read().expect("no holder of this lock panics").get(&id).cloned()
+    /// `None`: it is deleted, or not known yet.
+    pub fn layout(&self, id: LayoutId) -> Option<Arc<LayoutState>> {
+        self.layouts.read().expect("no holder of this lock panics").get(&id).cloned()
     }
 
     /// The members that are marked absent.
@@ -129,7 +129,7 @@ impl Shared {
 
     /// What should move next, where these members are absent.
     pub fn plan<'a>(&self, meta: &'a MetaState, absent: &BTreeSet<PeerId>) -> Plan<'a> {
-        Plan::at_level(meta, absent, self.level())
+        Plan::with_directory(meta, absent, self.level(), &self.directory())
     }
 
     /// Remembers what the meta group decided, and returns it, unless something later is known.
@@ -143,28 +143,36 @@ impl Shared {
         }
         *self.absent.write().expect("no holder of this lock panics") = absent;
         if directory.version() > self.directory().version() {
-            self.learn_directory(directory);
+            self.learn_directory(&directory);
         }
         *known = Arc::new(meta);
         Some(Arc::clone(&known))
     }
 
-    fn learn_directory(&self, directory: Arc<Directory>) {
-        let mut databases = self.databases.write().expect("no holder of this lock panics");
-        for (_, state) in databases.extract_if(.., |id, _| directory.is_purged(*id)) {
-            state.change_phase(|_| Some(Phase::Purged));
-        }
-        for (id, database) in directory.iter() {
-            let state = databases
-                .entry(id)
-                .or_insert_with(|| DatabaseState::new(id, &database.name, database.partitions()));
-            state.change_phase(|phase| match database.epoch.is_sealed() {
-                true => Some(Phase::Dropped),
-                false => (phase == Phase::Dropped).then_some(Phase::Active),
+    fn learn_directory(&self, directory: &Arc<Directory>) {
+        let mut layouts = self.layouts.write().expect("no holder of this lock panics");
+        for (id, database) in directory.all() {
+            let count = directory.partitions(id.home()).unwrap_or(1);
+            let new = || LayoutState::new(id.home(), DatabaseState::new(id, &database.name), count);
+            let state = &layouts.entry(id.home()).or_insert_with(new).database;
+            state.is_over_quota.store(database.is_over_quota, Ordering::Relaxed);
+            state.change_phase(|phase| match database.is_open() {
+                true => (phase == Phase::Closed).then_some(Phase::Active),
+                false => Some(Phase::Closed),
             });
         }
-        drop(databases);
-        self.directory.send_replace(directory);
+        for (id, layout) in directory.layouts() {
+            let database = Arc::clone(&layouts[&layout.database.home()].database);
+            layouts.entry(id).or_insert_with(|| LayoutState::new(id, database, layout.partitions()));
+        }
+        // Before the stages: whoever finds a layout retired looks for its successor there.
+        self.directory.send_replace(Arc::clone(directory));
+        layouts.retain(|id, layout| {
+            layout.follow(directory);
+            let is_purged = directory.is_purged(layout.database.id);
+            layout.database.change_phase(|_| is_purged.then_some(Phase::Purged));
+            if layout.is_home() { !is_purged } else { !directory.is_deleted(*id) }
+        });
     }
 }
 

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId},
+    placement::{PartitionId, database::LayoutId},
     raft::{GroupId, Index, PeerId, Replica, RoleKind, Term},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -18,6 +18,18 @@ pub struct GroupFault {
 }
 
 impl GroupFault {
+    /// How the description of a replica ends that has lost only its state.
+    pub const REFETCHING: &str =
+        "; its log is intact, so it keeps voting and fetches the state of another replica";
+
+    pub(crate) fn lost_state(what: &str) -> Self {
+        Self::new(ErrorCode::DataDirDamaged, format!("{what}{}", Self::REFETCHING))
+    }
+
+    pub fn is_lost_state(&self) -> bool {
+        self.what.ends_with(Self::REFETCHING)
+    }
+
     pub fn new(code: ErrorCode, what: impl Into<String>) -> Self {
         Self { code, what: what.into() }
     }
@@ -42,7 +54,7 @@ impl GroupFault {
 
     /// Whether what it holds is damaged, so that only a new replica can take its place.
     pub fn is_damage(&self) -> bool {
-        self.code == ErrorCode::DataDirDamaged
+        self.code == ErrorCode::DataDirDamaged && !self.is_lost_state()
     }
 
     /// The error of whoever needs this replica.
@@ -60,11 +72,11 @@ impl fmt::Display for GroupFault {
 
 /// A group as people know it.
 pub fn name_of(group: GroupId) -> String {
-    match (PartitionId::of_group(group.local()), DatabaseId::of(group)) {
-        (None, DatabaseId::DEFAULT) => "the meta group".to_owned(),
+    match (PartitionId::of_group(group.local()), LayoutId::of(group).0) {
+        (None, 0) => "the meta group".to_owned(),
         (None, database) => format!("the control group of database {database}"),
-        (Some(PartitionId(partition)), DatabaseId::DEFAULT) => format!("partition {partition}"),
-        (Some(PartitionId(partition)), database) => format!("partition {partition} of database {database}"),
+        (Some(PartitionId(partition)), 0) => format!("partition {partition}"),
+        (Some(PartitionId(partition)), layout) => format!("partition {partition} of layout {layout}"),
     }
 }
 

@@ -27,14 +27,8 @@ use kotoba_base::{
     hashed::HashMap,
     limits::{ANSWER_BYTES_MAX, COMMANDS_WAITING_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX},
 };
-use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
-use prost::Message as _;
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::{Instant, timeout},
-};
-
 use kotoba_consensus::placement::Duty;
+use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{Cid, GraphOperation, RoutingKey, routing_key};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -47,6 +41,11 @@ use kotoba_storage::wal::{
 };
 pub use ledger::Pace;
 use ledger::{GROUP, Ledger, Refused, SETTLE_WITHIN, Taken, Way};
+use prost::Message as _;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, timeout},
+};
 
 use super::{
     routing::Router,
@@ -129,7 +128,6 @@ impl Queue {
             broken: None,
             open_at: None,
             pipeline: Pipeline::new(Arc::clone(&router)),
-            router: Arc::clone(&router),
             written: mpsc::unbounded_channel(),
             writing: HashMap::default(),
             waiters: BTreeMap::new(),
@@ -162,7 +160,7 @@ impl Queue {
     pub fn take(&self, request: ClientRequest, user: &str) -> impl Future<Output = ClientResponse> + use<> {
         let (client_id, request_id) = (request.client_id.clone(), request.request_id);
         let taken = self.prepare(request, user).and_then(|write| self.send(write));
-        let router = Arc::clone(&self.router);
+        let router = self.current_router();
         async move {
             let taken = match taken {
                 Ok(sent) => sent.answer(router.deadline).await,
@@ -206,14 +204,20 @@ impl Queue {
         Ok(Session { client_id, request_id: self.nameless.fetch_add(1, Relaxed) + 1, acked_below: 0 })
     }
 
+    fn current_router(&self) -> Arc<Router> {
+        self.router.successor().unwrap_or_else(|| Arc::clone(&self.router))
+    }
+
     /// Hands a write to the keeper.
     fn send(&self, mut write: Write) -> Result<Sent, ClusterError> {
         self.check_open()?;
-        let meta = self.router.routing.meta();
+        let router = self.current_router();
+        router.check_quota(&write)?;
+        let meta = router.routing.meta();
         let partition_of = |cid: &Cid| meta.map.partition_of(&cid.to_bytes());
         let (cid, partition) = match routing_key(&write.operation) {
             RoutingKey::Identity(cid) => (cid, Some(partition_of(&cid))),
-            RoutingKey::Edge(cid) => (cid, write.hint.or_else(|| self.router.locations.get(&cid))),
+            RoutingKey::Edge(cid) => (cid, write.hint.or_else(|| router.locations.get(&cid))),
         };
         let target = match &write.operation {
             GraphOperation::CreateEdge { target, .. } => Some(partition_of(target)),
@@ -348,7 +352,6 @@ struct Keeper {
     broken: Option<ClusterError>,
     /// When the log is opened: there was no room for it.
     open_at: Option<Instant>,
-    router: Arc<Router>,
     pipeline: Pipeline,
     written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
     /// What each submission to the log holds.
@@ -409,7 +412,7 @@ impl Keeper {
     fn turn(&mut self) {
         let now = Instant::now();
         for write in self.ledger.deliver(now) {
-            self.pipeline.admit(self.router.prepare_write(write));
+            self.pipeline.admit_write(write);
         }
         self.write(now);
         self.tell_counts();

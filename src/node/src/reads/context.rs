@@ -14,6 +14,8 @@ use kotoba_rpc::{
     wire::{self, convert},
 };
 
+use crate::routing::Router;
+
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Freshness {
@@ -71,6 +73,12 @@ impl ReadContext<'_> {
         }
     }
 
+    /// The highest index that the session has seen in any partition.
+    pub(crate) fn highest_index(&self) -> u64 {
+        let Freshness::Session(index) = self.freshness else { return 0 };
+        self.session.into_iter().flat_map(SessionToken::iter).map(|(_, index)| index).fold(index, u64::max)
+    }
+
     /// A part of the answer is this old.
     pub(crate) fn note(&self, staleness: Staleness) {
         let Some(basis) = self.basis else { return };
@@ -126,10 +134,7 @@ pub struct ReadRequest {
 
 impl ReadRequest {
     /// Takes the settings from a request's fields.
-    pub fn of_wire(
-        options: Option<v1::ReadOptions>,
-        partition: impl FnOnce(u32) -> Result<PartitionId, ClusterError>,
-    ) -> Result<Self, ClusterError> {
+    pub fn of_wire(options: Option<v1::ReadOptions>, router: &Router) -> Result<Self, ClusterError> {
         let Some(options) = options else { return Ok(Self::default()) };
         let freshness = match convert::known(options.consistency, "consistency")? {
             v1::Consistency::Strong => Freshness::Strong,
@@ -148,7 +153,10 @@ impl ReadRequest {
             freshness,
             mode: wire::read_mode_from_wire(options.mode),
             place,
-            partition: options.partition.map(partition).transpose()?,
+            partition: match options.partition {
+                Some(partition) if options.forwarded => Some(router.checked_partition(partition)?),
+                hint => router.hinted_partition(hint)?,
+            },
             forwarded: options.forwarded,
             session: Some(session).filter(|session| session.iter().next().is_some()),
             basis: Mutex::default(),

@@ -24,7 +24,10 @@ use kotoba_base::{
     InsertAll as _,
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
 };
-use kotoba_consensus::{placement::PartitionId, raft::Index};
+use kotoba_consensus::{
+    placement::{PartitionId, database::INDEX_GAP},
+    raft::Index,
+};
 use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::ReadScope};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -292,19 +295,29 @@ impl Reads {
         concern: ReadScope<'_>,
         context: ReadContext<'_>,
     ) -> Result<Index, ClusterError> {
-        let barriers = &self.router.barriers;
+        let (barriers, group) = (&self.router.barriers, partition.group());
+        // The replica may still be loading, or the session may have seen a later layout. A strong read finds out.
+        let is_usable = || {
+            let applied = self.router.routing.applied(group).unwrap_or_default();
+            let is_open = !self.router.handle.is_sealed(group, None) || mutant!(M451);
+            is_open && (context.highest_index() < applied.0 + INDEX_GAP / 2 || mutant!(M447))
+        };
         match context.freshness {
-            Freshness::Strong => self.router.fresh(partition, context.mode, concern).await,
-            Freshness::Session(_) => {
+            Freshness::Session(_) if is_usable() => {
                 let index = barriers.applied(partition, Index(context.index(partition))).await?;
                 context.note(barriers.staleness(partition));
                 Ok(index)
             }
-            Freshness::Eventual => {
+            Freshness::Eventual if is_usable() => {
                 // Taken before the state is read, which is no older.
                 context.note(barriers.staleness(partition));
                 let hint = self.router.handle.hint(partition.group());
                 Ok(hint.map_or(Index::ZERO, |hint| hint.applied()))
+            }
+            _ => {
+                let index = self.router.fresh(partition, context.mode, concern).await?;
+                let wanted = Index(context.index(partition));
+                if wanted > index { Box::pin(barriers.applied(partition, wanted)).await } else { Ok(index) }
             }
         }
     }

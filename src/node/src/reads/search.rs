@@ -8,13 +8,15 @@ use kotoba_base::{
     InsertAll as _,
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX},
 };
-use kotoba_consensus::placement::PartitionId;
+use kotoba_consensus::{
+    placement::{PartitionId, database::LayoutId},
+    raft::GroupId,
+};
 use kotoba_graph::Cid;
 use kotoba_rpc::{
     error::ClusterError,
     types::{Entity, EntityKind, Query, QueryResult},
-    wire::errors,
-    wire::size,
+    wire::{errors, size},
 };
 use kotoba_runtime::tasks::JoinSet;
 use tokio::time::Instant;
@@ -29,26 +31,38 @@ use crate::state::local::{LocalPage, ScanFilter};
 /// Where a search goes on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
+    layout: LayoutId,
     partition: PartitionId,
     /// Behind this key; empty: from the partition's beginning.
     after: Bytes,
 }
 
 impl Position {
-    fn from_bytes(bytes: &[u8], partitions: u32) -> Result<Self, ClusterError> {
-        let split =
-            bytes.split_first_chunk().map(|(partition, after)| (u32::from_le_bytes(*partition), after));
+    fn from_bytes(bytes: &[u8], layout: LayoutId, partitions: u32) -> Result<Self, ClusterError> {
+        let split = bytes
+            .split_first_chunk()
+            .map(|(partition, after)| (GroupId(u32::from_le_bytes(*partition).wrapping_add(1)), after));
         match split {
-            None if bytes.is_empty() => Ok(Self { partition: PartitionId(0), after: Bytes::new() }),
-            Some((partition, after)) if partition < partitions => {
-                Ok(Self { partition: PartitionId(partition), after: Bytes::copy_from_slice(after) })
+            None if bytes.is_empty() => Ok(Self { layout, partition: PartitionId(0), after: Bytes::new() }),
+            Some((group, _)) if LayoutId::of(group) < layout => {
+                Err(kotoba_rpc::net::database::repartitioned())
+            }
+            Some((group, after))
+                if LayoutId::of(group) == layout && (1..=partitions).contains(&group.local().0) =>
+            {
+                Ok(Self {
+                    layout,
+                    partition: PartitionId(group.local().0 - 1),
+                    after: Bytes::copy_from_slice(after),
+                })
             }
             Some(_) | None => Err(errors::malformed("the query's resume is not what an answer said")),
         }
     }
 
+    /// Names the partition by its global group id, less one.
     fn to_bytes(&self) -> Bytes {
-        [&self.partition.0.to_le_bytes()[..], &self.after].concat().into()
+        [&(self.layout.group(self.partition.group()).0 - 1).to_le_bytes()[..], &self.after].concat().into()
     }
 }
 
@@ -94,10 +108,11 @@ impl Reads {
     ) -> Result<QueryResult, ClusterError> {
         let limit = if limit == 0 { ANSWER_ENTITIES_MAX } else { limit.min(ANSWER_ENTITIES_MAX) };
         let partitions: Vec<PartitionId> = self.partitions().collect();
-        let mut at = Position::from_bytes(resume, u32::try_from(partitions.len()).unwrap_or(u32::MAX))?;
+        let mut at =
+            Position::from_bytes(resume, self.router.handle.layout.id, self.router.handle.layout.partitions)?;
         let only = context.partition.filter(|_| context.forwarded);
         if let Some(partition) = only.filter(|only| *only != at.partition) {
-            at = Position { partition, after: Bytes::new() };
+            at = Position { partition, after: Bytes::new(), ..at };
         }
         let until = patience.map(|patience| Instant::now() + patience);
         let concerned = partitions.into_iter().filter(|partition| match only {
@@ -138,7 +153,7 @@ impl Reads {
             at = match part.after {
                 Some(after) => Position { after, ..at },
                 None if Some(at.partition) == last => return Ok(found.into_result(None)),
-                None => Position { partition: PartitionId(at.partition.0 + 1), after: Bytes::new() },
+                None => Position { partition: PartitionId(at.partition.0 + 1), after: Bytes::new(), ..at },
             };
             if until.is_some_and(|until| until <= Instant::now()) {
                 return Ok(found.into_result(Some(&at)));
@@ -157,7 +172,7 @@ impl Reads {
         before: &Matches,
         context: ReadContext<'_>,
     ) -> Result<Part, ClusterError> {
-        let Position { partition, after } = at.clone();
+        let Position { partition, after, .. } = at.clone();
         if !self.answers_here(partition, context)? {
             let resume = if after.is_empty() { Bytes::new() } else { at.to_bytes() };
             // Asked for one entity alone it would tell an edge without the node that it leaves.

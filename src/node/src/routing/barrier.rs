@@ -83,7 +83,13 @@ impl Barriers {
         };
         let index = self.confirm_until(partition.group(), mode, goal, until).await?;
         let applied = self.applied_until(partition, index, until).await?;
-        self.handle.check_seal(partition.group()).map(|()| applied)
+        match self.handle.is_sealed(partition.group(), None) {
+            true => Err(ClusterError::new(
+                ErrorCode::Unavailable,
+                "the database is being dropped, started or repartitioned",
+            )),
+            false => Ok(applied),
+        }
     }
 
     /// How old this node's state of the partition may be. While somebody wants to know, the leader is asked now and

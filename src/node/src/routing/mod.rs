@@ -10,8 +10,9 @@ pub mod hooks;
 pub(crate) mod locations;
 
 use std::{
+    collections::BTreeMap,
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
@@ -20,7 +21,7 @@ use bytes::Bytes;
 pub use hints::{Route, Routing};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId, health::TICK},
+    placement::{PartitionId, database::LayoutId, health::TICK},
     raft::{GroupId, PeerId, ReadMode},
 };
 use kotoba_db_cluster_proto::v1::{
@@ -54,6 +55,8 @@ pub struct Router {
     pub(crate) locations: Locations,
     pub(crate) targets: Targets,
     pub deadline: Duration,
+    /// The routers of all layouts on this node.
+    all: Arc<Mutex<BTreeMap<LayoutId, Weak<Self>>>>,
     pub hooks: OnceLock<tokio::sync::mpsc::UnboundedSender<(hooks::TransactionHook, hooks::Reply)>>,
 }
 
@@ -72,10 +75,11 @@ impl Router {
         channels: Arc<Channels>,
         reads: Arc<dyn LocalReads>,
         deadline: Duration,
-    ) -> Arc<Self> {
+    ) -> Self {
         let barriers =
             Arc::new(Barriers::new(handle.clone(), Arc::clone(&routing), Arc::clone(&channels), deadline));
-        Arc::new(Self {
+        Self {
+            all: Arc::default(),
             handle,
             routing,
             peers,
@@ -86,31 +90,44 @@ impl Router {
             targets: Targets::default(),
             deadline,
             hooks: OnceLock::new(),
-        })
+        }
     }
 
-    /// A new router for a database. `None`: it is purged, or not known yet.
-    pub fn of_database(&self, id: DatabaseId) -> Option<Arc<Self>> {
-        let handle = self.handle.of_database(id)?;
-        let (routing, channels) = (Routing::new(handle.clone()), self.channels.of_database(id));
-        Some(Self::new(
+    /// A new router for a layout. `None`: it is deleted, or not known yet.
+    pub fn of_layout(&self, id: LayoutId) -> Option<Arc<Self>> {
+        let handle = self.handle.of_layout(id)?;
+        let (routing, channels) = (Routing::new(handle.clone()), self.channels.of_layout(id));
+        let router = Self::new(
             handle,
             routing.into(),
             self.peers.clone(),
             channels.into(),
-            self.reads.of_database(id),
+            self.reads.of_layout(id),
             self.deadline,
-        ))
+        );
+        let router = Arc::new(Self { all: Arc::clone(&self.all), ..router });
+        let mut all = self.all.lock().expect("no holder of this lock panics");
+        all.retain(|_, router| router.strong_count() > 0);
+        all.insert(id, Arc::downgrade(&router));
+        Some(router)
+    }
+
+    /// The router of the layout that has replaced this one.
+    pub(crate) fn successor(&self) -> Option<Arc<Self>> {
+        let id = self.handle.successor()?;
+        self.all.lock().expect("no holder of this lock panics").get(&id)?.upgrade()
+    }
+
+    /// The partition where a client expects an entity. After a repartitioning that may be one of any layout, so it is ignored.
+    pub fn hinted_partition(&self, hint: Option<u32>) -> Result<Option<PartitionId>, ClusterError> {
+        hint.filter(|_| self.handle.layout.is_home() && self.handle.layout.is_serving())
+            .map(|hint| self.checked_partition(hint))
+            .transpose()
     }
 
     /// Has another node propose an entry. The wire names the partition by its global group id, less one.
     pub fn forward(&self, peer: PeerId, partition: PartitionId, entry: Bytes, responder: ForwardResponder) {
-        self.peers.forward_with(
-            peer,
-            self.handle.database.id.group(partition.group()).0 - 1,
-            entry,
-            responder,
-        );
+        self.peers.forward_with(peer, self.handle.layout.group(partition.group()).0 - 1, entry, responder);
     }
 
     /// Like [`Routing::route`], but guesses no node that is away while others are there: a call to a silent machine takes its
@@ -320,7 +337,7 @@ impl Router {
         edge: Cid,
         hint: Option<PartitionId>,
     ) -> Result<Option<EdgePlace>, ClusterError> {
-        let mut found = match hint {
+        let mut found = match hint.filter(|hint| hint.0 < self.handle.layout.partitions) {
             Some(partition) => self.block(partition, edge).await?.map(|block| (partition, block)),
             None => None,
         };

@@ -14,10 +14,10 @@ use std::{
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{MetaGroup, MetaState, database::DatabaseId},
+    placement::{MetaGroup, MetaState, database::LayoutId},
     raft::{GroupId, GroupMap, Index, Position},
 };
-use kotoba_graph::{SharedLiveNodes, VerifyId, snapshot::ImportError};
+use kotoba_graph::{SharedLiveNodes, VerifyId, seal::Seal, snapshot::ImportError};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
@@ -27,6 +27,7 @@ use kotoba_txn::Timestamp;
 
 use super::{
     machine::{self, Machine},
+    map_file::MapFile,
     views::{BACKGROUND, KeptViews},
 };
 use crate::handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared};
@@ -39,7 +40,7 @@ pub(crate) enum Job<V> {
     /// Note how far a group's state was applied before the restart, so that its log is purged without a new entry.
     Resume { group: GroupId, applied: Index },
     /// Make the first states of a new database's groups durable.
-    Found(Vec<GroupId>),
+    Found(Vec<(GroupId, Position)>),
     /// Put a received snapshot in the place of a group's state.
     Install { group: GroupId, position: Position, file: PathBuf },
     /// Hand a view of a group's state to the snapshot builder.
@@ -86,7 +87,7 @@ pub(crate) struct Reached {
     pub(crate) digest: u128,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
-    pub(crate) is_sealed: bool,
+    pub(crate) seal: Seal,
 }
 
 /// Entries that were applied.
@@ -118,7 +119,7 @@ pub(crate) enum ApplyEvent {
     /// A snapshot is installed.
     Installed(Reached),
     /// A group's first state, which has this digest, is durable.
-    Founded(GroupId, u128),
+    Founded(GroupId, u128, Seal),
     /// The meta group's state changed.
     Meta(Arc<MetaState>),
     /// The state of a group has another feature level.
@@ -143,6 +144,7 @@ pub(crate) struct Applier<S: GraphStore> {
     /// How far the states were when the store had committed so much.
     marks: VecDeque<(u64, Vec<(GroupId, Index)>)>,
     living: Arc<SharedLiveNodes>,
+    map_file: MapFile,
     views: Arc<KeptViews<S::View>>,
     shared: Arc<Shared>,
     report: Report,
@@ -155,6 +157,7 @@ impl<S: GraphStore> Applier<S> {
     pub(crate) fn new(
         store: S,
         living: SharedLiveNodes,
+        map_file: MapFile,
         views: Arc<KeptViews<S::View>>,
         shared: Arc<Shared>,
         report: Report,
@@ -166,6 +169,7 @@ impl<S: GraphStore> Applier<S> {
             applied: GroupMap::default(),
             marks: VecDeque::new(),
             living: Arc::new(living),
+            map_file,
             views,
             shared,
             report,
@@ -245,6 +249,8 @@ impl<S: GraphStore> Applier<S> {
                     for (_, result) in &mut done.answers[answered..] {
                         *result = Err(RequestError::OutcomeUnknown);
                     }
+                    // The driver must not hear of applied entries after the failure.
+                    self.report(ApplyEvent::Applied(take(done)));
                     return self.fail(group, waiters.into(), &error.into());
                 }
             };
@@ -254,8 +260,8 @@ impl<S: GraphStore> Applier<S> {
             let (applied, behind) = rest.split_at(count);
             rest = behind;
             let Some(last) = applied.last().map(|entry| entry.index) else { return };
-            let Batch { digest, clock, is_sealed, .. } = batch;
-            done.reached.push(Reached { group, index: last, digest, clock, is_sealed });
+            let Batch { digest, clock, seal, .. } = batch;
+            done.reached.push(Reached { group, index: last, digest, clock, seal });
             self.publish_control(group);
             match batch.verify {
                 Some((index, BACKGROUND)) => done.compared.push((group, index, batch.digest)),
@@ -272,7 +278,14 @@ impl<S: GraphStore> Applier<S> {
 
     /// Tells the node what the meta group decided. One that has just joined was told a state that its own
     /// replica has yet to arrive at: an older one must not take replicas away that live here by now.
-    fn publish_meta(&self, meta: MetaGroup) {
+    fn publish_meta(&mut self, meta: MetaGroup) {
+        if let Err(error) = self.map_file.update(&meta) {
+            return self.fail(
+                GroupId::META,
+                Vec::new(),
+                &ClusterError::new(ErrorCode::DiskFailed, format!("the file map: {error}")),
+            );
+        }
         if let Some(meta) = self.shared.learn_meta(meta) {
             self.report(ApplyEvent::Meta(meta));
         }
@@ -280,21 +293,20 @@ impl<S: GraphStore> Applier<S> {
 
     fn publish_control(&self, group: GroupId) {
         if let Some(control) = self.machines.get(&group).and_then(Machine::control)
-            && let Some(database) = self.shared.database(DatabaseId::of(group))
+            && let Some(home) = self.shared.layout(LayoutId::of(group))
         {
-            database.learn_control(control);
+            home.database.learn_control(control);
         }
     }
 
-    fn found(&mut self, groups: &[GroupId]) {
+    fn found(&mut self, groups: &[(GroupId, Position)]) {
         let digests: Result<Vec<_>, _> =
-            groups.iter().map(|group| machine::found(&self.store, *group)).collect();
+            groups.iter().map(|&(group, position)| machine::found(&self.store, group, position)).collect();
         match digests.and_then(|digests| self.store.persist().map(|()| digests)).map_err(ClusterError::from) {
-            Ok(digests) => groups
-                .iter()
-                .zip(digests)
-                .for_each(|(group, digest)| self.report(ApplyEvent::Founded(*group, digest))),
-            Err(error) => groups.iter().for_each(|group| self.fail(*group, Vec::new(), &error)),
+            Ok(digests) => groups.iter().zip(digests).for_each(|((group, _), (digest, seal))| {
+                self.report(ApplyEvent::Founded(*group, digest, seal));
+            }),
+            Err(error) => groups.iter().for_each(|(group, _)| self.fail(*group, Vec::new(), &error)),
         }
     }
 
@@ -308,14 +320,14 @@ impl<S: GraphStore> Applier<S> {
         match opened {
             Ok(machine) => {
                 let (index, digest, state) = (position.index, machine.digest(), machine.meta().cloned());
-                let (level, clock, is_sealed) = (machine.level(), machine.clock(), machine.is_sealed());
+                let (level, clock, seal) = (machine.level(), machine.clock(), machine.seal());
                 self.publish_control(group);
                 self.applied.insert(group, index);
                 if let Some(state) = state {
                     self.publish_meta(state);
                 }
                 self.report(ApplyEvent::Level(group, level));
-                self.report(ApplyEvent::Installed(Reached { group, index, digest, clock, is_sealed }));
+                self.report(ApplyEvent::Installed(Reached { group, index, digest, clock, seal }));
             }
             Err(ImportError::Store(error)) => self.fail(group, Vec::new(), &error.into()),
             Err(error) => {
@@ -406,7 +418,7 @@ pub(crate) struct Batch {
     pub(crate) digest: u128,
     /// The clock of transactions there.
     pub(crate) clock: Timestamp,
-    pub(crate) is_sealed: bool,
+    pub(crate) seal: Seal,
 }
 
 #[cfg(test)]
@@ -424,7 +436,14 @@ mod tests {
     fn entries_behind_those_that_failed_are_not_applied() {
         let (store, group) = (MemoryStore::new(), GroupId(1));
         let living = SharedLiveNodes::new(1 << 20);
-        let mut applier = Applier::new(store.clone(), living, Arc::default(), shared(&["a"]), Box::new(drop));
+        let mut applier = Applier::new(
+            store.clone(),
+            living,
+            MapFile::new("unused".as_ref()),
+            Arc::default(),
+            shared(&["a"]),
+            Box::new(drop),
+        );
         let apply = |index| {
             let entry =
                 Entry { index, term: GENESIS.term, kind: EntryKind::Empty, payload: bytes::Bytes::new() };
@@ -456,7 +475,14 @@ mod tests {
             }
         });
         let (store, living) = (Failing::after(&store, 1), SharedLiveNodes::new(1 << 20));
-        let mut applier = Applier::new(store, living, Arc::default(), shared(&["a"]), report);
+        let mut applier = Applier::new(
+            store,
+            living,
+            MapFile::new("unused".as_ref()),
+            Arc::default(),
+            shared(&["a"]),
+            report,
+        );
         let (to, mut answers) = tokio::sync::mpsc::unbounded_channel();
         let entry = |index: u64| {
             let command =

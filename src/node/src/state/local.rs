@@ -11,9 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{PartitionId, database::DatabaseId};
+use kotoba_consensus::{
+    placement::{PartitionId, database::LayoutId},
+    raft::GroupId,
+};
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
+    copy::{PageReply, PageRequest},
     history::{Purge, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{HistoryPage, Page, PageOf},
@@ -26,8 +30,17 @@ use kotoba_txn::{Holder, Timestamp};
 /// Reads of this node's replicas. Point reads take microseconds; the others may read much and are
 /// called where blocking is allowed.
 pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
-    /// The reads of another database on the same store.
-    fn of_database(&self, id: DatabaseId) -> Arc<dyn LocalReads>;
+    /// The reads of another layout on the same store.
+    fn of_layout(&self, id: LayoutId) -> Arc<dyn LocalReads>;
+
+    /// See [`read_page`](kotoba_graph::copy::read_page).
+    fn copy_page(&self, partition: PartitionId, request: &PageRequest) -> Result<PageReply, ClusterError>;
+
+    /// The oldest copy that has pinned a partition.
+    fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError>;
+
+    /// The exact state of any group, by its global id.
+    fn export_state(&self, group: GroupId) -> Result<Frames, ClusterError>;
 
     /// The current version of an entity by its identity, deleted or not.
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError>;

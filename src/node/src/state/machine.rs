@@ -7,7 +7,7 @@ use kotoba_consensus::{
     placement::{LevelCommand, MetaGroup, MetaOutcome, database::ControlState},
     raft::{GroupId, Index, Position},
 };
-use kotoba_graph::{self as graph, Applied, ApplyResult, GraphMachine, SharedLiveNodes};
+use kotoba_graph::{self as graph, Applied, ApplyResult, GraphMachine, SharedLiveNodes, seal::Seal};
 use kotoba_storage::{
     graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
     wal::{Entry, EntryKind},
@@ -49,13 +49,36 @@ pub(crate) fn stored_control(
     ControlState::decode(&row).map(Some).map_err(|_| StoreError::Damaged("a control group's state"))
 }
 
-/// Gives a group of a new database its first state, which is the same at all founders. Returns its digest.
-pub(crate) fn found<S: GraphStore>(store: &S, group: GroupId) -> Result<u128, StoreError> {
+/// Gives a new group its first state, which is the same at all founders. Returns its digest and seal.
+pub(crate) fn found<S: GraphStore>(
+    store: &S,
+    group: GroupId,
+    position: Position,
+) -> Result<(u128, Seal), StoreError> {
     store.end_group(group)?;
-    if group.is_control() {
-        return commit_row(store, group, ControlState::EMPTY.encode(), GENESIS);
-    }
-    Ok(GraphMachine::create_at_level(store, group, GENESIS, FOUNDING_LEVEL)?.digest())
+    let digest = match position {
+        _ if group.is_control() => commit_row(store, group, ControlState::EMPTY.encode(), position)?,
+        GENESIS => GraphMachine::create_at_level(store, group, position, FOUNDING_LEVEL)?.digest(),
+        _ => graph::copy::create_target(store, group, position)?,
+    };
+    Ok((digest, Seal::of(store, group)?))
+}
+
+/// The groups that have rows, up to the first that cannot be read. Costs a seek for each.
+pub(crate) fn stored_groups(view: &dyn ReadView) -> Vec<GroupId> {
+    let first_from = |group: u32| {
+        let mut first = None;
+        let scanned = view.scan(
+            &KeyRange { start: group.to_be_bytes().into(), end: None },
+            Order::Ascending,
+            &mut |key, _| {
+                first = key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+                ControlFlow::Break(())
+            },
+        );
+        scanned.ok().and(first)
+    };
+    std::iter::successors(first_from(0), |group| first_from(group.0.checked_add(1)?)).collect()
 }
 
 /// Gives the meta group its first state.
@@ -172,8 +195,8 @@ impl<S: GraphStore> Machine<S> {
         if let Kind::Control { state, .. } = &self.kind { Some(state) } else { None }
     }
 
-    pub(crate) fn is_sealed(&self) -> bool {
-        matches!(&self.kind, Kind::Graph(machine) if machine.is_sealed())
+    pub(crate) fn seal(&self) -> Seal {
+        if let Kind::Graph(machine) = &self.kind { machine.seal() } else { Seal::default() }
     }
 
     /// The feature level of a partition's state. The meta group has that of the cluster.
@@ -282,13 +305,7 @@ fn apply_graph<S: GraphStore>(
     })?;
     Ok((
         done,
-        Batch {
-            verify,
-            meta: None,
-            digest: machine.digest(),
-            clock: machine.clock(),
-            is_sealed: machine.is_sealed(),
-        },
+        Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock(), seal: machine.seal() },
     ))
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod first_state;
 pub mod graph_dir;
 pub mod local;
 pub(crate) mod machine;
+pub(crate) mod map_file;
 pub(crate) mod snapshots;
 mod stored;
 pub mod views;

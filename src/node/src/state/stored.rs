@@ -5,11 +5,12 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ANSWER_BYTES_MAX};
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId},
+    placement::{PartitionId, database::LayoutId},
     raft::GroupId,
 };
 use kotoba_graph::{
     self as graph, Cid, Downgrade, DowngradeError, Kind,
+    copy::{self, PageReply, PageRequest},
     history::{self, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf},
@@ -38,7 +39,7 @@ const READ_BYTES_MAX: usize = ANSWER_BYTES_MAX / 8 * 7;
 /// "not found", but has to be asked of another node.
 pub(crate) struct StoredReads<S> {
     store: CachingStore<S>,
-    database: DatabaseId,
+    layout: LayoutId,
 }
 
 impl<S> fmt::Debug for StoredReads<S> {
@@ -50,11 +51,11 @@ impl<S> fmt::Debug for StoredReads<S> {
 impl<S: GraphStore> StoredReads<S> {
     /// Reads from the store that the applier writes to.
     pub(crate) fn new(store: CachingStore<S>) -> Self {
-        Self { store, database: DatabaseId::DEFAULT }
+        Self { store, layout: LayoutId::GENESIS }
     }
 
     fn group(&self, partition: PartitionId) -> GroupId {
-        self.database.group(partition.group())
+        self.layout.group(partition.group())
     }
 
     /// Reads rows of one moment. Also a single row needs that: a snapshot may be installed while it is looked for.
@@ -76,8 +77,20 @@ fn whole(view: &impl ReadView, group: GroupId) -> Result<(), StoreError> {
 }
 
 impl<S: GraphStore> LocalReads for StoredReads<S> {
-    fn of_database(&self, database: DatabaseId) -> Arc<dyn LocalReads> {
-        Arc::new(Self { store: self.store.clone(), database })
+    fn of_layout(&self, layout: LayoutId) -> Arc<dyn LocalReads> {
+        Arc::new(Self { store: self.store.clone(), layout })
+    }
+
+    fn copy_page(&self, partition: PartitionId, request: &PageRequest) -> Result<PageReply, ClusterError> {
+        self.at_once(partition, |view| copy::read_page(view, self.group(partition), request))
+    }
+
+    fn oldest_pin(&self, partition: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
+        self.at_once(partition, |view| copy::oldest_pin(view, self.group(partition)))
+    }
+
+    fn export_state(&self, group: GroupId) -> Result<Frames, ClusterError> {
+        Ok(Box::new(snapshot::export(self.store.group_view(group), group)?.map(|frame| Ok(frame?))))
     }
 
     fn entity(&self, partition: PartitionId, cid: &Cid) -> Result<Option<LocalEntity>, ClusterError> {
@@ -156,6 +169,12 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         resume: &[u8],
         limit: usize,
     ) -> Result<LocalPage, ClusterError> {
+        if resume
+            .first_chunk()
+            .is_some_and(|group| LayoutId::of(GroupId(u32::from_be_bytes(*group))) < self.layout)
+        {
+            return Err(kotoba_rpc::net::database::repartitioned());
+        }
         let after = (!resume.is_empty()).then(|| resume.to_vec());
         let page = Page { after, limit, examine: ROWS_AT_A_TIME, bytes: READ_BYTES_MAX };
         let group = self.group(partition);
@@ -256,7 +275,7 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
     }
 
     fn versions_written(&self) -> u64 {
-        self.store.versions_written_in(self.database)
+        self.store.versions_written_in(self.layout)
     }
 
     fn estimate(&self, partition: PartitionId, kind: Kind, label: &str) -> Option<u64> {

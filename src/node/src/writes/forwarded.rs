@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kotoba_base::limits::TRANSACTION_BYTES_MAX;
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId},
+    placement::{PartitionId, database::LayoutId},
     raft::{GroupId, PeerId, Refusal},
 };
 use kotoba_db_cluster_proto::v1::{ClientResponse, Forward};
@@ -109,7 +109,7 @@ fn database_group(partition: PartitionId) -> Option<GroupId> {
         .0
         .checked_add(1)
         .map(GroupId)
-        .filter(|group| !DatabaseId::of(*group).is_default() && !group.is_control())
+        .filter(|group| !LayoutId::of(*group).is_genesis() && !group.is_control())
 }
 
 /// The session is known to the node that took the write; it fills it in.
@@ -135,9 +135,8 @@ fn response(partition: PartitionId, result: ProposalResult, routing: &Routing) -
             let mut response = outcome::failed(&session, &error);
             response.partition = partition.0;
             if not_leader {
-                let own = global
-                    .and_then(|group| routing.handle.of_database(DatabaseId::of(group)))
-                    .map(Routing::new);
+                let own =
+                    global.and_then(|group| routing.handle.of_layout(LayoutId::of(group))).map(Routing::new);
                 response.leader_address = own.as_ref().unwrap_or(routing).leader_address(partition.group());
             }
             response

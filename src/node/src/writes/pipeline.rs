@@ -223,6 +223,7 @@ impl Pipeline {
                 biased;
                 // Before the others, which under load have always something.
                 _ = self.tick.tick() => {
+                    self.follow_layout();
                     self.expire();
                     self.retry(&Due::Now);
                 }
@@ -233,6 +234,26 @@ impl Pipeline {
             }
             self.drain();
         }
+    }
+
+    /// After a repartitioning, sends all writes to the new partitions. Those have their sessions. Late answers of the old ones are lost.
+    fn follow_layout(&mut self) {
+        let Some(router) = self.router.successor() else { return };
+        let Self { writes, answers, next_token, call, .. } = std::mem::replace(self, Self::new(router));
+        (self.answers, self.next_token, self.call) = (answers, next_token, call);
+        for (token, InFlight { write, deadline, uncertain, sent_to, last, .. }) in writes {
+            let uncertain = uncertain || sent_to.is_some();
+            self.writes.insert(
+                token,
+                InFlight { uncertain, last, ..InFlight::new(Write { hint: None, ..write }, deadline) },
+            );
+            self.resume(token);
+        }
+    }
+
+    /// Takes a write that is already checked, and addresses it.
+    pub(crate) fn admit_write(&mut self, write: Write) {
+        self.admit(self.router.prepare_write(write));
     }
 
     /// Handles everything that is there, so that retries and questions go out together.
@@ -302,7 +323,7 @@ impl Pipeline {
         let (Some(partition), Some(command)) = (in_flight.partition, in_flight.command.clone()) else {
             return;
         };
-        if let Err(full) = self.router.handle.check_room(partition) {
+        if let Err(full) = self.router.check_room(partition, &in_flight.write) {
             return self.give_up(token, &full);
         }
         let group = partition.group();

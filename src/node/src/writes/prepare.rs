@@ -171,7 +171,7 @@ impl Router {
         })?;
         let operation = convert::operation_from_wire(operation)?;
         convert::known::<v1::Consistency>(request.consistency, "consistency")?;
-        let hint = request.partition.map(|partition| self.checked_partition(partition)).transpose()?;
+        let hint = self.hinted_partition(request.partition)?;
         let extras = Extras {
             after: Timestamp(request.after),
             marks: request.marks.map(marks_from_wire).unwrap_or_default(),
@@ -180,6 +180,17 @@ impl Router {
         };
         marks::check(&extras, &operation)?;
         Ok(self.prepare_write(Write { session, operation, hint, extras, user: user.to_owned() }))
+    }
+
+    /// Refuses a write for which the disks or the database's quota have no room.
+    pub(super) fn check_room(&self, partition: PartitionId, write: &Write) -> Result<(), ClusterError> {
+        self.handle.check_room(partition).and_then(|()| self.check_quota(write))
+    }
+
+    pub(crate) fn check_quota(&self, write: &Write) -> Result<(), ClusterError> {
+        self.handle.database.check_quota(|| {
+            matches!(write.operation, GraphOperation::DeleteNode { .. } | GraphOperation::DeleteEdge { .. })
+        })
     }
 
     /// Finds out what a write needs.

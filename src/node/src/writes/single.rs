@@ -43,7 +43,7 @@ impl Router {
         let leads = |partition: &PartitionId| self.routing.route(partition.group(), 0) == Route::Here;
         let (write, partition, command) = match prepared {
             Prepared { write, need: Need::Nothing { partition, command } }
-                if leads(&partition) && self.handle.check_room(partition).is_ok() =>
+                if leads(&partition) && self.check_room(partition, &write).is_ok() =>
             {
                 (write, partition, command)
             }

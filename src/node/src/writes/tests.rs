@@ -12,12 +12,13 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{GenesisMember, Incarnation, MetaState, NodeId, PartitionId},
+    placement::{GenesisMember, Incarnation, MetaState, NodeId, PartitionId, database::LayoutId},
     raft::{BusyReason, GroupId, Index, PeerId, Refusal, RoleKind, Term},
 };
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse, operation};
 use kotoba_graph::{
     Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
+    copy::{PageReply, PageRequest},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
     read::{Page, PageOf},
     transaction::Left,
@@ -51,7 +52,19 @@ struct Living {
 }
 
 impl LocalReads for Living {
-    fn of_database(&self, _: kotoba_consensus::placement::database::DatabaseId) -> Arc<dyn LocalReads> {
+    fn copy_page(&self, _: PartitionId, _: &PageRequest) -> Result<PageReply, ClusterError> {
+        unreachable!("the tests copy nothing")
+    }
+
+    fn oldest_pin(&self, _: PartitionId) -> Result<Option<LayoutId>, ClusterError> {
+        Ok(None)
+    }
+
+    fn export_state(&self, _: GroupId) -> Result<Frames, ClusterError> {
+        unreachable!("the tests repair nothing")
+    }
+
+    fn of_layout(&self, _: LayoutId) -> Arc<dyn LocalReads> {
         unreachable!("the tests have one database")
     }
 
@@ -159,6 +172,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
             let hint = GroupHint::default();
             hint.set_role(RoleKind::Leader, Term(1), Some(PeerId(1)));
             hint.set_applied(Index(1));
+            hint.set_seal(kotoba_graph::seal::Seal::default());
             (GroupId(group), Arc::new(hint))
         })
         .collect();
@@ -218,7 +232,7 @@ fn router(
     let handle = NodeHandle::new(commands, shared);
     let routing = Arc::new(Routing::new(handle.clone()));
     let channels = Arc::new(Channels::new(None, NetworkTuning::default()));
-    (Router::new(handle, routing, peers, channels, reads, deadline), proposals)
+    (Arc::new(Router::new(handle, routing, peers, channels, reads, deadline)), proposals)
 }
 
 fn applied() -> ProposalResult {

@@ -90,7 +90,8 @@ pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<Bou
     let bound = bind_body(statement, procedures)?;
     let Some(moment) = &statement.as_of else { return Ok(bound) };
     let refuse = |message: &str| Err(Error::syntax("InvalidClauseComposition", moment.at, message));
-    if bound.writes || bound.user_command.is_some() {
+    let is_branch = matches!(bound.database_command, Some(DatabaseCommand::Create { source: Some(_), .. }));
+    if (bound.writes || bound.user_command.is_some() || bound.database_command.is_some()) && !is_branch {
         return refuse("A statement with AS OF only reads: db.revert() brings earlier contents back");
     }
     let (budget, usage) = (Budget::default(), Usage::default());

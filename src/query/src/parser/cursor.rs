@@ -75,10 +75,10 @@ impl Cursor<'_> {
             () => Mode::Run,
         };
         self.eat_word("USE").then(|| self.used_database()).transpose()?;
-        let as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
+        let mut as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
         let body = match self.schema_command()? {
             Some(command) => Body::Schema(command.into()),
-            None if let Some(command) = self.database_command()? => Body::Databases(command.into()),
+            None if let Some(command) = self.database_command(&mut as_of)? => Body::Databases(command.into()),
             None if let Some(command) = self.user_command()? => Body::Users(command.into()),
             None if self.is_command() => Body::Query(self.commands()?),
             None => Body::Query(self.query()?),

@@ -1,9 +1,13 @@
 //! `USE`, and the commands about databases.
 
-use super::{ast::Name, cursor::Cursor, lexer::Token};
+use super::{
+    ast::{Expression, Name},
+    cursor::Cursor,
+    lexer::Token,
+};
 use crate::{
     Error, IfExists,
-    databases::{DatabaseCommand, Wait},
+    databases::{DatabaseCommand, Options, Wait},
     users::Operand,
 };
 
@@ -11,6 +15,8 @@ type Command = DatabaseCommand<Operand>;
 
 /// What Neo4j waits for after a bare `WAIT`.
 const WAIT_SECONDS: u64 = 300;
+const OPTIONS: &str =
+    "A database has two options, each set once: write OPTIONS {partitions: 4, quotaMiB: 1024}";
 
 impl Cursor<'_> {
     /// The name after `USE`. All of a statement's must be equal.
@@ -37,17 +43,21 @@ impl Cursor<'_> {
         Ok(name)
     }
 
-    /// A command, if the statement is one.
-    pub(super) fn database_command(&mut self) -> Result<Option<Command>, Error> {
+    /// A command, if the statement is one. A branch may set `as_of`.
+    pub(super) fn database_command(
+        &mut self,
+        as_of: &mut Option<Expression>,
+    ) -> Result<Option<Command>, Error> {
         // In `CREATE database = (a)` it names a path.
         if *self.peek_at(2) == Token::Symbol("=") {
             return Ok(None);
         }
         let command = match () {
             () if self.eat_words(&["CREATE", "OR", "REPLACE", "DATABASE"]) => {
-                self.create_database(IfExists::Replace)?
+                self.create_database(IfExists::Replace, as_of)?
             }
-            () if self.eat_words(&["CREATE", "DATABASE"]) => self.create_database(IfExists::Fail)?,
+            () if self.eat_words(&["CREATE", "DATABASE"]) => self.create_database(IfExists::Fail, as_of)?,
+            () if self.eat_words(&["ALTER", "DATABASE"]) => self.alter_database()?,
             () if self.eat_words(&["DROP", "DATABASE"]) => self.drop_database()?,
             () if self.eat_words(&["UNDROP", "DATABASE"]) => {
                 Command::Undrop { name: self.database_operand()? }
@@ -60,45 +70,88 @@ impl Cursor<'_> {
             () if self.is_any_at(0, &["CREATE", "ALTER", "DROP", "START", "STOP"])
                 && self.is_any_at(1, &["DATABASE", "COMPOSITE", "ALIAS"]) =>
             {
-                return Err(self.unsupported("Databases cannot be altered, stopped, composed or aliased: use CREATE, DROP or UNDROP DATABASE"));
+                return Err(self.unsupported("Databases cannot be stopped, composed or aliased: use CREATE, ALTER, DROP or UNDROP DATABASE"));
             }
             () => return Ok(None),
         };
         self.end_of_command(command)
     }
 
-    fn create_database(&mut self, mut if_exists: IfExists) -> Result<Command, Error> {
+    fn create_database(
+        &mut self,
+        mut if_exists: IfExists,
+        as_of: &mut Option<Expression>,
+    ) -> Result<Command, Error> {
         let name = self.database_operand()?;
         if if_exists == IfExists::Fail && self.eat_words(&["IF", "NOT", "EXISTS"]) {
             if_exists = IfExists::Keep;
         }
-        let (mut primaries, mut partitions) = (None, None);
+        let (source, mut options) =
+            (self.eat_word("FROM").then(|| self.database_operand()).transpose()?, Options::default());
+        if source.is_some() && as_of.is_none() && self.eat_words(&["AS", "OF"]) {
+            *as_of = Some(self.expression()?);
+        }
         if self.eat_word("TOPOLOGY") {
-            while let Some(count) = self.eat_count() {
-                if primaries.is_none() && self.eat_any(&["PRIMARY", "PRIMARIES"]) {
-                    primaries = Some(count);
-                } else if count > 0 || !self.eat_any(&["SECONDARY", "SECONDARIES"]) {
+            self.topology(&mut options)?;
+        }
+        if self.eat_word("OPTIONS") {
+            self.eat("{").then_some(()).ok_or_else(|| self.unsupported(OPTIONS))?;
+            while !self.eat("}") {
+                self.database_option(&mut options)?;
+                self.eat(",");
+            }
+        }
+        Ok(Command::Create { name, if_exists, source, as_of: None, options, wait: self.wait() })
+    }
+
+    fn alter_database(&mut self) -> Result<Command, Error> {
+        let (name, if_exists, mut options) =
+            (self.database_operand()?, self.eat_words(&["IF", "EXISTS"]), Options::default());
+        while options == Options::default() || self.is_any_at(0, &["SET", "REMOVE"]) {
+            match () {
+                () if self.eat_words(&["SET", "TOPOLOGY"]) => self.topology(&mut options)?,
+                () if self.eat_words(&["SET", "OPTION"]) => self.database_option(&mut options)?,
+                () if options.quota_mib.is_none() && self.eat_words(&["REMOVE", "OPTION", "quotaMiB"]) => {
+                    options.removes_quota = true;
+                }
+                () => {
                     return Err(self.unsupported(
-                        "TOPOLOGY takes PRIMARIES and 0 SECONDARIES: a read replica holds all databases",
+                        "ALTER DATABASE takes SET TOPOLOGY, SET OPTION and REMOVE OPTION quotaMiB",
                     ));
                 }
             }
         }
-        if self.eat_word("OPTIONS") {
-            let is_open = self.eat("{");
-            if self.eat_word("partitions") {
-                partitions = Some(
-                    self.eat(":")
-                        .then(|| self.eat_count())
-                        .flatten()
-                        .ok_or_else(|| self.unexpected("a number of partitions"))?,
-                );
-            }
-            if !(is_open && self.eat("}")) {
-                return Err(self.unsupported("A database has one option: write OPTIONS {partitions: 4}"));
+        Ok(Command::Alter { name, if_exists, options, wait: self.wait() })
+    }
+
+    fn topology(&mut self, options: &mut Options) -> Result<(), Error> {
+        loop {
+            match self.eat_count() {
+                count @ Some(_) if options.primaries.is_none() && self.eat_any(&["PRIMARY", "PRIMARIES"]) => {
+                    options.primaries = count;
+                }
+                count @ Some(_)
+                    if options.secondaries.is_none() && self.eat_any(&["SECONDARY", "SECONDARIES"]) =>
+                {
+                    options.secondaries = count;
+                }
+                None if options.primaries.or(options.secondaries).is_some() => return Ok(()),
+                _ => return Err(self.unexpected("a number of PRIMARIES or SECONDARIES")),
             }
         }
-        Ok(Command::Create { name, if_exists, partitions, primaries, wait: self.wait() })
+    }
+
+    fn database_option(&mut self, options: &mut Options) -> Result<(), Error> {
+        let option = match () {
+            () if options.partitions.is_none() && self.eat_word("partitions") => &mut options.partitions,
+            () if options.quota_mib.is_none() && !options.removes_quota && self.eat_word("quotaMiB") => {
+                &mut options.quota_mib
+            }
+            () => return Err(self.unsupported(OPTIONS)),
+        };
+        self.eat(":");
+        *option = Some(self.eat_count().ok_or_else(|| self.unexpected("a whole number"))?);
+        Ok(())
     }
 
     fn drop_database(&mut self) -> Result<Command, Error> {

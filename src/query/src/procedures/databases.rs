@@ -59,7 +59,18 @@ fn number(number: Option<u32>) -> Value {
 }
 
 fn database_row(info: DatabaseInfo) -> Option<Vec<Value>> {
-    let DatabaseInfo { name, id, status, is_default, partitions, nodes, kept_until } = info;
+    let DatabaseInfo {
+        name,
+        id,
+        status,
+        message,
+        quota_mib,
+        branch_of,
+        is_default,
+        partitions,
+        nodes,
+        kept_until,
+    } = info;
     let kind = if name == "system" { "system" } else { "standard" };
     let requested = if status == "stopping" { "offline" } else { "online" };
     let (none, is_default) = (|| Value::List([].to_vec().into()), || Value::Boolean(is_default));
@@ -72,14 +83,24 @@ fn database_row(info: DatabaseInfo) -> Option<Vec<Value>> {
             text(requested),
             text(status),
         ];
-        row.extend([is_default(), is_default(), Value::Null, text("primary"), none(), none(), text("")]);
+        row.extend([
+            is_default(),
+            is_default(),
+            Value::Null,
+            text("primary"),
+            none(),
+            none(),
+            text(&message),
+        ]);
         row.extend([number(id), number(partitions), texts(&nodes)]);
+        row.push(quota_mib.map_or(Value::Null, |quota| Value::Integer(quota.cast_signed())));
+        row.push(branch_of.map_or(Value::Null, |name| text(&name)));
         row
     })
 }
 
 fn dropped_row(info: DatabaseInfo) -> Option<Vec<Value>> {
-    Some(vec![text(&info.name), number(info.id), Value::DateTime(info.kept_until?)])
+    Some(vec![text(&info.name), number(info.id), Value::DateTime(info.kept_until?), number(info.partitions)])
 }
 
 fn privilege_rows(RoleGrant { user, role, database }: &RoleGrant) -> impl Iterator<Item = Vec<Value>> {

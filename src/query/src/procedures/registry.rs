@@ -326,12 +326,13 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "dbms.databases(name = null :: STRING) :: (name :: STRING, type :: STRING, access :: STRING, writer :: BOOLEAN, requestedStatus :: STRING, \
          currentStatus :: STRING, default :: BOOLEAN, home :: BOOLEAN, address :: STRING, role :: STRING, aliases :: LIST<STRING>, \
-         constituents :: LIST<STRING>, statusMessage :: STRING, id :: INTEGER, partitions :: INTEGER, nodes :: LIST<STRING>)",
+         constituents :: LIST<STRING>, statusMessage :: STRING, id :: INTEGER, partitions :: INTEGER, nodes :: LIST<STRING>, \
+         quotaMiB :: INTEGER, branchOf :: STRING)",
         "`SHOW DATABASES`.",
         Rust(Native::Databases(databases::Listing::Databases)),
     ),
     (
-        "dbms.droppedDatabases(name = null :: STRING) :: (name :: STRING, id :: INTEGER, keptUntil :: ANY)",
+        "dbms.droppedDatabases(name = null :: STRING) :: (name :: STRING, id :: INTEGER, keptUntil :: ANY, partitions :: INTEGER)",
         "`SHOW DROPPED DATABASES`.",
         Rust(Native::Databases(databases::Listing::Dropped)),
     ),

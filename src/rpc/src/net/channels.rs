@@ -6,10 +6,10 @@ use std::{
 };
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_consensus::placement::database::{DatabaseId, LayoutId};
 use kotoba_db_cluster_proto::v1::{
-    cluster_service_client::ClusterServiceClient, read_service_client::ReadServiceClient,
-    replication_service_client::ReplicationServiceClient,
+    cluster_service_client::ClusterServiceClient, copy_service_client::CopyServiceClient,
+    read_service_client::ReadServiceClient, replication_service_client::ReplicationServiceClient,
     transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
 use kotoba_error::{ClusterError, ErrorCode};
@@ -61,7 +61,9 @@ impl Channels {
 
     /// The same connections, for calls that concern a database.
     #[must_use]
-    pub fn of_database(&self, id: DatabaseId) -> Self {
+    pub fn of_layout(&self, layout: LayoutId) -> Self {
+        // Between members the header has the id of a layout.
+        let id = DatabaseId(layout.0);
         let signature = self.signature.get().cloned().unwrap_or_default().with_database(&DatabaseRef::Id(id));
         Self {
             tls: self.tls.clone(),
@@ -104,6 +106,10 @@ impl Channels {
         let client = ReadServiceClient::new(self.channel(address)?);
         let client = client.max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX);
         Ok(client.max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX))
+    }
+
+    pub fn copies(&self, address: &str) -> Result<CopyServiceClient<Signed>, ClusterError> {
+        Ok(CopyServiceClient::new(self.channel(address)?).max_decoding_message_size(ANSWER_MESSAGE_BYTES_MAX))
     }
 
     /// A client of the service for transactions, at `HOST:PORT`.

@@ -8,6 +8,17 @@ use kotoba_error::{ClusterError, ErrorCode};
 /// The gRPC header with a [`DatabaseRef`]. Without it a call is for the default database.
 pub const HEADER: &str = "kotoba-database";
 
+/// The gRPC header with the partition count that a client goes through.
+pub const PARTITIONS_HEADER: &str = "kotoba-partitions";
+
+/// The error of a scan or backup whose partitions are gone.
+pub fn repartitioned() -> ClusterError {
+    ClusterError::new(
+        ErrorCode::Usage,
+        "the database was repartitioned meanwhile: connect again, and read it from the beginning",
+    )
+}
+
 /// A name, or `#` and an id. A retry must use the id: the name may belong to another database by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DatabaseRef {

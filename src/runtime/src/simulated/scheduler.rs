@@ -19,7 +19,7 @@ pub struct RunnerHandle;
 /// A spawned job, cancelled when dropped.
 pub struct JobGuard(JoinHandle<()>);
 
-pub fn checkpoint(_step: Step, _gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
+pub fn checkpoint(_step: Step, _tenant: u32, _gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
     host().checkpoint();
     Ok(())
 }

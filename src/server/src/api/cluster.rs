@@ -432,8 +432,8 @@ impl KotobaCluster {
         options: ReadOptions,
         resume: &[u8],
     ) -> Result<Answer<QueryResult>, ClusterError> {
-        let services = self.shared.services()?;
-        let serving = self.shared.opened(&services).await?;
+        let services = self.shared.data_services().await?;
+        let serving = services.serving()?;
         let wanted = ReadRequest::from(options);
         let (query, context) = match query {
             DistributedQuery::MultiPartition { query } => (query, wanted.context()),
@@ -485,8 +485,8 @@ impl KotobaCluster {
         cid: &Cid,
         options: ReadOptions,
     ) -> Result<Answer<Option<Entity>>, ClusterError> {
-        let services = self.shared.services()?;
-        let reads = &self.shared.opened(&services).await?.reads;
+        let services = self.shared.data_services().await?;
+        let reads = &services.serving()?.reads;
         let wanted = ReadRequest::from(options);
         let found = reads.entity(*cid, wanted.context()).await?;
         Ok(Answer { value: found.map(|found| found.value), staleness: wanted.staleness() })
@@ -499,8 +499,8 @@ impl KotobaCluster {
     /// Where there is no such node, it has more than [`NEIGHBORS_MAX`](kotoba_base::limits::NEIGHBORS_MAX) neighbours,
     /// or the question cannot be answered now.
     pub async fn neighbors(&self, cid: &Cid) -> Result<Vec<Neighbor>, ClusterError> {
-        let services = self.shared.services()?;
-        let reads = &self.shared.opened(&services).await?.reads;
+        let services = self.shared.data_services().await?;
+        let reads = &services.serving()?.reads;
         let question = NeighborQuery { node: *cid, direction: Direction::Both, label: None };
         reads.neighbors(question, ReadContext::default()).await
     }
@@ -512,6 +512,7 @@ impl KotobaCluster {
         status.replication = self.shared.health().await;
         status.membership = self.shared.members().stats(factor, partitions);
         let Ok(services) = self.shared.services() else { return status };
+        let services = services.current();
         if let Ok(serving) = services.serving() {
             describe(serving, &mut status);
             status.serving = services.is_serving().await;

@@ -49,11 +49,17 @@ impl Shared {
 
     /// Updates the partition manager. Its plan counts a reported node as absent once gossip holds it failed.
     pub(super) fn adopt_map(&self, serving: &Serving) {
-        let (handle, open) = (&serving.router.handle, self.failures.open());
+        let current = serving.transactions.current();
+        let (handle, open) = (&current.router.handle, self.failures.open());
         let (meta, mut absent) = (handle.meta(), handle.shared.absent());
         absent.extend(serving.failed_members().into_iter().filter(|peer| open.contains_key(peer)));
-        if !self.partitioning.has_adopted(meta.map.epoch, &absent)
-            && let Err(error) = self.partitioning.adopt_with_absent(&meta, &absent, handle.shared.level())
+        if self.partitioning.has_adopted(meta.map.epoch, &absent) {
+            return;
+        }
+        let all = handle.shared.meta();
+        if let Err(error) = self
+            .partitioning
+            .adopt_layout(&meta, &absent, handle.layout.id, || handle.shared.plan(&all, &absent))
         {
             kotoba_runtime::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
         }

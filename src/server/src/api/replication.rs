@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId},
+    placement::{PartitionId, database::LayoutId},
     raft::GroupId,
 };
 use kotoba_db_cluster_proto::v1;
@@ -62,8 +62,8 @@ impl ReplicationManager {
         operation: Operation,
         primary: &NodeId,
     ) -> Result<Option<Cid>, ClusterError> {
-        let services = self.shared.services()?;
-        let serving = self.shared.opened(&services).await?;
+        let services = self.shared.data_services().await?;
+        let serving = services.serving()?;
         self.check_member(serving, primary)?;
         let operation = convert::canonical(operation, OperationDetails::default())?;
         let taken = serving.queue.take_own(operation).await?;
@@ -77,8 +77,8 @@ impl ReplicationManager {
     /// Where `node` is no member, is not reachable, or has not caught up within the request
     /// time-out.
     pub async fn sync_with_node(&self, node: &NodeId) -> Result<(), ClusterError> {
-        let services = self.shared.services()?;
-        let serving = self.shared.opened(&services).await?;
+        let services = self.shared.data_services().await?;
+        let serving = services.serving()?;
         let address = self.check_member(serving, node)?;
         let until = Instant::now() + self.shared.tuning.network.request_timeout;
         let wanted = wanted_indexes(serving, node, self.shared.tuning.network.request_timeout).await?;
@@ -189,7 +189,7 @@ async fn wanted_indexes(
     let meta = serving.router.routing.meta();
     let Some(peer) = meta.active_peer(node) else { return Ok(Vec::new()) };
     let mut rounds = JoinSet::new();
-    for (group, _) in meta.map.replicas_of(peer).filter(|(group, _)| DatabaseId::of(*group).is_default()) {
+    for (group, _) in meta.map.replicas_of(peer).filter(|(group, _)| LayoutId::of(*group).is_genesis()) {
         let barriers = Arc::clone(&serving.router.barriers);
         rounds.spawn(async move { (group, barriers.confirm(group, within).await) });
     }

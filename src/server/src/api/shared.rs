@@ -95,6 +95,13 @@ impl Shared {
         })
     }
 
+    /// The services of the default database's current layout, once the node is in its cluster.
+    pub(super) async fn data_services(&self) -> Result<Services, ClusterError> {
+        let services = self.services()?;
+        self.opened(&services).await?;
+        services.unpaused().await
+    }
+
     /// Carries out an operation under the node's own session. Waits for the node to come into its
     /// cluster as long as a request may take.
     pub(super) async fn execute(
@@ -102,8 +109,8 @@ impl Shared {
         operation: GraphOperation,
         partition: Option<PartitionId>,
     ) -> Result<Receipt, ClusterError> {
-        let services = self.services()?;
-        let serving = self.opened(&services).await?;
+        let services = self.data_services().await?;
+        let serving = services.serving()?;
         let _work = serving.transactions.drain.admit()?;
         let response = serving.own_session.execute(&serving.router, operation, partition).await?;
         receipt_from_wire(response)
@@ -117,8 +124,8 @@ impl Shared {
     ) -> Result<(Receipt, Option<Change>), ClusterError> {
         let extras = Extras { marks, ..Extras::default() };
         kotoba_rpc::wire::marks::check(&extras, &operation)?;
-        let services = self.services()?;
-        let serving = self.opened(&services).await?;
+        let services = self.data_services().await?;
+        let serving = services.serving()?;
         let _work = serving.transactions.drain.admit()?;
         let turn = serving.own_session.turn().await?;
         let write = Write { user: String::new(), session: turn.session(), operation, hint: None, extras };
@@ -135,8 +142,8 @@ impl Shared {
         partition: Option<PartitionId>,
     ) -> Result<Receipt, ClusterError> {
         session.check()?;
-        let services = self.services()?;
-        let serving = self.opened(&services).await?;
+        let services = self.data_services().await?;
+        let serving = services.serving()?;
         let _work = serving.transactions.drain.admit()?;
         let write = Write::new(session, operation, partition);
         receipt_from_wire(serving.router.execute_write(write).await)
@@ -168,7 +175,7 @@ impl Shared {
     pub(super) fn counts(&self) -> (usize, usize) {
         let services = self.services().ok();
         let serving = services.as_ref().and_then(|services| services.serving().ok());
-        match serving.map(|serving| serving.router.handle.meta()) {
+        match serving.map(|serving| serving.transactions.current().router.handle.meta()) {
             Some(meta) => (meta.replication_factor as usize, meta.map.partition_count as usize),
             None => (self.config.replication_factor, self.config.partition_count),
         }
@@ -198,11 +205,11 @@ impl Shared {
     }
 
     /// Answers all waiting requests with one measurement. Never ends.
-    async fn measure_lags(&self, serving: &Serving) {
+    async fn measure_lags(&self, services: &Services) {
         let ((sender, mut requests), mut waiting) = (mpsc::unbounded_channel(), Vec::new());
         self.lag_requests.get_or_init(|| sender);
         while requests.recv_many(&mut waiting, usize::MAX).await > 0 {
-            let lag = serving.replication_lag().await;
+            let lag = services.current().opened().await.replication_lag().await;
             for reply in waiting.drain(..) {
                 // The caller may have given up.
                 let _ = reply.send(lag);
@@ -228,7 +235,7 @@ impl Shared {
         let serving = services.opened().await;
         tokio::join!(
             self.watch_members(serving),
-            self.measure_lags(serving),
+            self.measure_lags(&services),
             self.pursue_failures(&services, serving)
         );
     }

@@ -121,7 +121,7 @@ impl Serving {
     /// Warnings for `status`. Only the meta group's leader has any, so that each is shown once.
     pub(super) fn absence_warnings(&self) -> Vec<String> {
         let router = &self.router;
-        let (meta, failed) = (router.handle.meta(), self.failed_members());
+        let (meta, failed) = (router.handle.shared.meta(), self.failed_members());
         let seen = self.observe(&meta);
         if !self.database_id().is_default() || !self.leads_meta() {
             return Vec::new();

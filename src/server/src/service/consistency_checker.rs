@@ -14,7 +14,7 @@ use std::{
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
-    placement::{GroupDescriptor, PartitionId, ReplicaPlace, database::DatabaseId},
+    placement::{GroupDescriptor, PartitionId, ReplicaPlace, database::LayoutId},
     raft::{GroupId, Index, ReplicaId},
 };
 use kotoba_db_cluster_proto::v1;
@@ -89,7 +89,7 @@ impl ConsistencyChecker {
 
     async fn compare(&mut self, group: GroupId) -> Result<(), ClusterError> {
         let (services, partition) =
-            (self.services.of_database(DatabaseId::of(group))?, PartitionId(group.local().0 - 1));
+            (self.services.of_layout(LayoutId::of(group))?, PartitionId(group.local().0 - 1));
         let router = &services.serving()?.router;
         let handle = &router.handle;
         // As long as a member may be of a version that does not know these markers the level is lower.

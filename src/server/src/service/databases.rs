@@ -1,23 +1,21 @@
-//! The services of each database, and its files on this node.
+//! The services of each layout of each database.
 
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    collections::BTreeMap,
     sync::{Arc, MutexGuard},
 };
 
-use futures_util::future::join;
-use kotoba_consensus::placement::database::DatabaseId;
-use kotoba_node::{handle::database::Phase, queue::Queue, reads::Reads, users::Login};
+use kotoba_consensus::placement::database::{DatabaseId, LayoutId};
+use kotoba_node::{queue::Queue, reads::Reads, users::Login};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{self, DatabaseRef},
 };
 use kotoba_session::TransactionManager;
-use tonic::{Request, codegen::http};
+use tonic::{Request, codegen::http, metadata::MetadataMap};
 
-use super::{Services, Serving, scrubber::Scrubber};
+use super::{Services, Serving};
 
 /// The database that a request's header names.
 pub(super) fn named_in(headers: &http::HeaderMap) -> Result<Option<DatabaseRef>, ClusterError> {
@@ -61,7 +59,39 @@ impl Serving {
 impl Services {
     /// The services of the database that the gate has admitted a call to.
     pub(super) fn of<M>(&self, request: &Request<M>) -> Cow<'_, Self> {
-        request.extensions().get::<Self>().cloned().map_or(Cow::Borrowed(self), Cow::Owned)
+        request.extensions().get::<Self>().cloned().map_or_else(|| self.current(), Cow::Owned)
+    }
+
+    /// The services of the layout that the directory names for this database. Changes of the members need those of the genesis layout.
+    pub(crate) fn current(&self) -> Cow<'_, Self> {
+        let successor =
+            self.serving().ok().and_then(|serving| self.of_layout(serving.router.handle.successor()?).ok());
+        successor.map_or(Cow::Borrowed(self), Cow::Owned)
+    }
+
+    /// The same after the end of a pause.
+    pub(crate) async fn unpaused(&self) -> Result<Self, ClusterError> {
+        self.of_manager(self.serving()?.transactions.serving().await)
+    }
+
+    /// Refuses a client that goes through the partitions of an earlier layout. One that does not tell their count may be such a client.
+    pub(super) fn check_partition_count(&self, metadata: &MetadataMap) -> Result<(), ClusterError> {
+        let handle = &self.serving()?.router.handle;
+        match metadata.get(database::PARTITIONS_HEADER) {
+            Some(count) if *count != handle.layout.partitions.to_string() => Err(database::repartitioned()),
+            None if handle
+                .shared
+                .directory()
+                .get(handle.database.id)
+                .is_some_and(|database| !database.retired.is_empty()) =>
+            {
+                Err(ClusterError::new(
+                    ErrorCode::Usage,
+                    "the database was just repartitioned: read it from the beginning in a minute",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The services of a database, for a client.
@@ -70,80 +100,22 @@ impl Services {
         named: &DatabaseRef,
         login: &Login,
     ) -> Result<Self, ClusterError> {
-        self.of_manager(self.serving()?.databases.open(named, login).await?)
+        self.of_manager(self.serving()?.databases.open(named, login).await?.serving().await)
     }
 
     /// The same for the cluster's own work, which goes on in a dropped database.
-    pub(super) fn of_database(&self, id: DatabaseId) -> Result<Self, ClusterError> {
+    pub(super) fn of_layout(&self, id: LayoutId) -> Result<Self, ClusterError> {
         self.of_manager(self.serving()?.databases.for_peer(id)?)
     }
 
     fn of_manager(&self, manager: Arc<TransactionManager>) -> Result<Self, ClusterError> {
-        let (any, id) = (self.serving()?, manager.database().id);
-        let serving = (!id.is_default())
+        let (any, id) = (self.serving()?, manager.layout().id);
+        let serving = (!id.is_genesis())
             .then(|| Arc::clone(self.others().entry(id).or_insert_with(|| any.of_database(manager).into())));
         Ok(Self(Arc::clone(&self.0), serving))
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeMap<DatabaseId, Arc<Serving>>> {
+    pub(super) fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<Serving>>> {
         self.0.others.lock().expect("no holder of this lock panics")
-    }
-
-    /// Runs a scrubber for each database, and deletes the files of purged ones, until the node stops.
-    pub(crate) async fn clean_files(self, data_dir: PathBuf) {
-        let serving = self.opened().await;
-        let (handle, turn) = (&serving.router.handle, Arc::default());
-        let scrubber = |transactions| Scrubber {
-            transactions,
-            queue: serving.queue.clone(),
-            data_dir: data_dir.clone(),
-            turn: Arc::clone(&turn),
-        };
-        let following = async {
-            let (mut changes, mut known) = (handle.shared.directory.subscribe(), BTreeSet::new());
-            loop {
-                let directory = Arc::clone(&changes.borrow_and_update());
-                for manager in directory
-                    .iter()
-                    .filter(|(id, _)| known.insert(*id))
-                    .filter_map(|(id, _)| serving.databases.get(id))
-                {
-                    manager.router.handle.spawn(scrubber(Arc::clone(&manager)).run());
-                }
-                known.retain(|id| !directory.is_purged(*id));
-                self.others().retain(|_, serving| serving.transactions.database().phase() != Phase::Purged);
-                #[cfg(not(madsim))]
-                if directory.version() > 0 {
-                    let data_dir = data_dir.clone();
-                    _ = kotoba_runtime::tasks::blocking(move || {
-                        delete_folders(&data_dir, |id| directory.is_purged(id));
-                    })
-                    .await;
-                }
-                changes.changed().await.expect("the sender is held here");
-            }
-        };
-        tokio::select! {
-            biased;
-            () = handle.commands.closed() => {}
-            _ = join(scrubber(Arc::clone(&serving.transactions)).run(), following) => {}
-        }
-    }
-}
-
-/// What fails is tried again at the next change of the directory, and at the next start.
-#[cfg(not(madsim))]
-fn delete_folders(data_dir: &std::path::Path, is_purged: impl Fn(DatabaseId) -> bool) {
-    for entry in
-        std::fs::read_dir(data_dir.join(kotoba_session::Databases::FOLDER)).into_iter().flatten().flatten()
-    {
-        if entry.file_name().to_string_lossy().parse().is_ok_and(|id| is_purged(DatabaseId(id)))
-            && let Err(error) = std::fs::remove_dir_all(entry.path())
-        {
-            kotoba_runtime::warn!(
-                "{} of a purged database cannot be deleted: {error}",
-                entry.path().display()
-            );
-        }
     }
 }

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kotoba_consensus::{
-    placement::{PartitionId, database::DatabaseId, health::Sickness},
+    placement::{PartitionId, database::LayoutId, health::Sickness},
     raft::{GroupId, ReadMode},
 };
 use kotoba_node::handle::{ReadUntil, status::GroupStatus};
@@ -72,10 +72,13 @@ impl Health {
 
     /// Keeps the condition up to date, for ever.
     pub(crate) async fn watch(self, services: Services) {
-        let mut checks = Checks { serving: services.opened().await, in_touch: None, was_ready: false };
-        let mut verdicts = checks.serving.router.handle.shared.health.subscribe();
+        let (mut in_touch, mut was_ready) = (None, false);
+        let mut verdicts = services.opened().await.router.handle.shared.health.subscribe();
         loop {
+            let current = services.current();
+            let mut checks = Checks { serving: current.opened().await, in_touch, was_ready };
             let condition = checks.condition(&self.condition()).await;
+            (in_touch, was_ready) = (checks.in_touch, checks.was_ready);
             let is_ready = condition == Condition::Ready;
             self.tell(condition).await;
             // A new verdict ends the pause.
@@ -176,7 +179,7 @@ impl Checks<'_> {
     async fn lags_in_databases(&self) -> bool {
         let handle = &self.serving.router.handle;
         let lags = |group: GroupId| async move {
-            let own = handle.of_database(DatabaseId::of(group))?;
+            let own = handle.of_layout(LayoutId::of(group))?;
             let index =
                 timeout(LEADER_TIMEOUT, own.read(group.local(), ReadMode::Index, ReadUntil::Confirmed))
                     .await
@@ -184,7 +187,7 @@ impl Checks<'_> {
                     .ok()?;
             timeout(LEADER_TIMEOUT, own.wait_applied(group.local(), index)).await.err()
         };
-        let (meta, peer) = (handle.meta(), handle.shared.peer);
+        let (meta, peer) = (handle.shared.meta(), handle.shared.peer);
         let held = meta.map.database_groups().iter().filter(|group| {
             !peer.is_witness_of(group.group)
                 && group.replica_at(peer).is_some_and(|replica| !group.changing.contains(&replica))

@@ -12,14 +12,17 @@ use kotoba_consensus::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
         Plan, ReplicaPlace,
-        database::DatabaseId,
+        database::LayoutId,
         gossip::{Health, MemberLiveness},
     },
     raft::{GroupId, PeerId, ReadMode, ReplicaId},
 };
 use kotoba_db_cluster_proto::v1::{self, cluster_service_client::ClusterServiceClient};
 use kotoba_node::{
-    handle::{AppliedOutcome, ReadUntil, status::name_of},
+    handle::{
+        AppliedOutcome, ReadUntil,
+        status::{GroupFault, name_of},
+    },
     routing::Route,
 };
 use kotoba_rpc::{
@@ -156,11 +159,16 @@ impl Services {
             }
             None => self.serving()?.router.checked_partition(request.partition)?.group(),
         };
-        let database = self.serving()?.database_id();
-        if !database.is_default() {
-            let request = v1::RepairReplicaRequest { partition: database.group(group).0 - 1, ..request };
-            return Box::pin(self.of_database(DatabaseId::DEFAULT)?.do_repair_replica(request, None, hop))
-                .await;
+        let layout = &self.serving()?.router.handle.layout;
+        if !layout.id.is_genesis() {
+            let request =
+                v1::RepairReplicaRequest { partition: layout.group(group).0.wrapping_sub(1), ..request };
+            return Box::pin(self.of_layout(LayoutId::GENESIS)?.do_repair_replica(
+                request,
+                meta_replica,
+                hop,
+            ))
+            .await;
         }
         if let Some(peer) = self.meta_leader(hop)? {
             let repair = |mut client: ClusterClient, mut request: Request<_>| async move {
@@ -197,7 +205,7 @@ impl Services {
 
     /// Has a group commit an entry that says nothing.
     async fn commit_marker(&self, group: GroupId, what: &str) -> Result<(), ClusterError> {
-        let own = self.of_database(DatabaseId::of(group))?;
+        let own = self.of_layout(LayoutId::of(group))?;
         match PartitionId::of_group(group.local()) {
             None if group != GroupId::META => own.serving()?.transactions.commit_control_marker().await,
             Some(PartitionId(partition)) => {
@@ -212,8 +220,8 @@ impl Services {
     async fn check_damaged(&self, peer: PeerId, group: GroupId) -> Result<(), &'static str> {
         let told = self.status_at(peer).await.ok_or("its node does not answer")?;
         let meta = told.meta.as_ref().ok_or("its node is starting")?;
-        let own = match self.of_database(DatabaseId::of(group)).map_err(|_| "its database is purged")? {
-            _ if DatabaseId::of(group).is_default() => None,
+        let own = match self.of_layout(LayoutId::of(group)).map_err(|_| "its database is purged")? {
+            _ if LayoutId::of(group).is_genesis() => None,
             services => Some(services.status_at(peer).await.ok_or("its node does not answer")?),
         };
         let told = own.as_ref().unwrap_or(&told);
@@ -228,6 +236,9 @@ impl Services {
             Some(partition) => told.partitions.iter().find(|row| row.partition == partition.0),
         };
         match row.map(|row| row.fault.as_str()) {
+            Some(fault) if fault.contains(GroupFault::REFETCHING) => {
+                Err("it is fetching the state of another replica")
+            }
             Some(fault) if fault.starts_with(&ErrorCode::DataDirDamaged.to_string()) => Ok(()),
             Some("") | None => Err("its node does not say that it is out of service"),
             Some(_) => Err("it is not damaged: restart its node"),
@@ -369,6 +380,7 @@ impl Services {
         let (meta, absent) = (router.handle.meta(), router.handle.shared.absent());
         let plan = router.handle.shared.plan(&meta, &absent);
         let mut answer = Response::new(list_of(&meta, &plan, &self.answering()?, &router.peers.sightings()));
+        answer.get_mut().partition_count = self.serving()?.transactions.current().layout().partitions;
         for member in absent.iter().filter_map(|peer| meta.members.get(peer)) {
             absence::append(answer.metadata_mut(), &member.node);
         }

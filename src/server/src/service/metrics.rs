@@ -291,7 +291,8 @@ impl Collector for Program {
 impl Services {
     /// What a scrape gets.
     pub(super) async fn metrics(&self, health: &Health, data_dir: &Path) -> Result<String, ClusterError> {
-        let (serving, data_dir) = (self.serving()?, data_dir.to_owned());
+        let current = self.current();
+        let (serving, data_dir) = (current.serving()?, data_dir.to_owned());
         // Thousands of files take a while to count.
         let resources = tasks::blocking(move || {
             let wide = |count: Option<usize>| count.map(|count| count as u64);

@@ -12,6 +12,8 @@ pub mod bolt;
 pub(crate) mod config;
 mod consensus;
 pub(crate) mod consistency_checker;
+mod copies;
+mod database_files;
 mod databases;
 mod fairness;
 mod fitness;
@@ -27,6 +29,7 @@ pub(crate) mod replica_repair;
 mod replication;
 mod scrubber;
 mod slow;
+pub(crate) mod state_repair;
 pub(crate) mod status;
 mod timing;
 mod transact;
@@ -43,7 +46,7 @@ use std::{
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
 use kotoba_consensus::{
-    placement::{NodeId, database::DatabaseId},
+    placement::{NodeId, database::LayoutId},
     raft::GroupId,
 };
 use kotoba_db_cluster_proto::{
@@ -126,7 +129,7 @@ impl Serving {
 #[derive(Clone, Debug)]
 pub struct Services(
     Arc<Inner>,
-    /// The database that they serve, unless it is the default one.
+    /// The layout that they serve, unless it is that of the genesis.
     Option<Arc<Serving>>,
 );
 
@@ -136,7 +139,7 @@ struct Inner {
     address: String,
     access: Access,
     serving: OnceLock<Serving>,
-    others: Mutex<BTreeMap<DatabaseId, Arc<Serving>>>,
+    others: Mutex<BTreeMap<LayoutId, Arc<Serving>>>,
     waiting_for: Mutex<Vec<String>>,
     opened: Notify,
     /// Held while the meta group decides on one that wants to be a member.
@@ -242,6 +245,10 @@ impl Services {
             .add_service(v1::replication_service_server::ReplicationServiceServer::new(self.clone()))
             .add_service(UserServiceServer::new(self.clone()))
             .add_service(
+                v1::copy_service_server::CopyServiceServer::new(self.clone())
+                    .max_decoding_message_size(kotoba_base::limits::TRANSACTION_BYTES_MAX),
+            )
+            .add_service(
                 v1::history_service_server::HistoryServiceServer::new(self.clone())
                     .max_encoding_message_size(ANSWER_MESSAGE_BYTES_MAX),
             )
@@ -315,7 +322,7 @@ impl ClusterService for Services {
         answer(
             services
                 .do_get_entity_stream(request.into_inner())
-                .map(|answers| services.while_permitted(permit, answers)),
+                .map(|answers| services.while_current(permit, answers)),
         )
     }
 
@@ -354,7 +361,11 @@ impl ClusterService for Services {
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanResponse>, Status> {
-        answer(self.stopwatch(Call::Scan)?.stop_with(self.of(&request).do_scan(request.into_inner()).await))
+        let services = self.of(&request);
+        if request.get_ref().options.as_ref().is_none_or(|options| !options.forwarded) {
+            services.check_partition_count(request.metadata()).map_err(|error| refused(&error))?;
+        }
+        answer(self.stopwatch(Call::Scan)?.stop_with(services.do_scan(request.into_inner()).await))
     }
 
     async fn status(
@@ -469,9 +480,7 @@ impl ClusterService for Services {
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Response<Self::BackupPartitionStream>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
-        answer(
-            services.do_backup_partition(request).await.map(|parts| services.while_permitted(permit, parts)),
-        )
+        answer(services.do_backup_partition(request).await.map(|parts| services.while_current(permit, parts)))
     }
 
     async fn verify_scan(

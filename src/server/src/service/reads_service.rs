@@ -266,7 +266,7 @@ impl Services {
     /// What a request says about how it is to be read.
     fn wanted(&self, options: Option<v1::ReadOptions>) -> Result<ReadRequest, ClusterError> {
         let router = &self.serving()?.router;
-        ReadRequest::of_wire(options, |partition| router.checked_partition(partition))
+        ReadRequest::of_wire(options, router)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
 use kotoba_node::{
-    handle::{ReadUntil, of_request},
+    handle::{Command, ReadUntil, of_request},
     queue::Queue,
     routing::Router,
     state::graph_dir,
@@ -60,20 +60,32 @@ impl Scrubber {
 
     async fn scrub(&self, erased: Timestamp) -> Result<(), ClusterError> {
         let id = self.transactions.database().id;
-        if self.with_files(move |data_dir| read_marker(&Databases::folder(data_dir, id))).await?
+        if self.with_files(move |data_dir| read_marker(&Databases::folder(data_dir, id.home()))).await?
             >= Some(erased)
         {
             return Ok(());
         }
         let (Router { handle, reads, .. }, began) = (&*self.transactions.router, Instant::now());
         let stopping = |error| of_request(error, PartitionId(0));
+        self.transactions.databases()?.catch_up_if_used().await?;
+        // A copy has never had what was erased in its source.
+        if handle.shared.directory().get(id).is_some_and(|database| erased.0 <= database.inherited_until) {
+            return Ok(());
+        }
+        self.outlast_copies().await;
+        while handle.ask(Command::HasLeftovers).await.map_err(stopping)? {
+            sleep(PAUSE).await;
+        }
         self.catch_up().await?;
-        let (mut reported, readers) = (began, self.transactions.projection_readers());
+        let (mut reported, readers, listed) = (began, self.transactions.projection_readers(), Instant::now());
         let mut turn = Some(self.turn.lock().await);
         turn.iter_mut().for_each(|request| **request += 1);
         loop {
             let (tables, log) = match turn.as_deref() {
-                Some(&request) => (reads.scrub(request)?, handle.scrub_log(request).await.map_err(stopping)?),
+                Some(&request) => (
+                    reads.scrub(request)?,
+                    handle.ask(|reply| Command::ScrubLog { request, reply }).await.map_err(stopping)?,
+                ),
                 None => (true, true),
             };
             turn.take_if(|_| tables && log);
@@ -81,11 +93,11 @@ impl Scrubber {
                 ("tables", tables),
                 ("log", log),
                 ("queue", !id.is_default() || self.queue.scrub(erased.0).await?),
-                ("search indexes", self.transactions.has_search_indexes_from(erased)),
-                ("open transactions", readers.have_ended(began.elapsed() >= GRACE)),
+                ("search indexes", self.transactions.current().has_search_indexes_from(erased)),
+                ("open transactions", readers.have_ended(listed.elapsed() >= GRACE)),
             ];
             let left = Vec::from_iter(parts.iter().filter(|(_, is_done)| !is_done).map(|(name, _)| *name));
-            if left.is_empty() && handle.scrub_snapshots().await.map_err(stopping)? {
+            if left.is_empty() && handle.ask(Command::ScrubSnapshots).await.map_err(stopping)? {
                 break;
             }
             if reported.elapsed() >= REPORT {
@@ -95,7 +107,7 @@ impl Scrubber {
             sleep(PAUSE).await;
         }
         self.with_files(move |data_dir| {
-            let folder = Databases::folder(data_dir, id);
+            let folder = Databases::folder(data_dir, id.home());
             if !id.is_default() {
                 fs::create_private_dir(&folder)?;
             }
@@ -106,9 +118,26 @@ impl Scrubber {
         Ok(())
     }
 
+    /// Waits until the running copies of the database have ended or begun again, and its former layouts are deleted.
+    async fn outlast_copies(&self) {
+        let (shared, id) = (&self.transactions.router.handle.shared, self.transactions.database().id);
+        let (before, mut changes) = (shared.directory(), shared.directory.subscribe());
+        let readers = before.all().filter(|(own, database)| *own == id || database.parent == Some(id));
+        for target in Vec::from_iter(readers.filter_map(|(_, database)| Some(database.copy.as_ref()?.target)))
+        {
+            drop(changes.wait_for(|directory| directory.copy_to(target).is_none()).await);
+        }
+        for (layout, _) in
+            shared.directory().get(id).map(|database| database.retired.clone()).unwrap_or_default()
+        {
+            drop(changes.wait_for(|directory| directory.is_deleted(layout)).await);
+        }
+    }
+
     /// Waits until this node's replicas have applied the erasure.
     async fn catch_up(&self) -> Result<(), ClusterError> {
-        let Router { handle, routing, .. } = &*self.transactions.router;
+        let current = self.transactions.current();
+        let Router { handle, routing, .. } = &*current.router;
         let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
         let held = partitions.filter(|partition| routing.is_here(partition.group()));
         let reading = held.map(|partition| async move {

@@ -106,7 +106,7 @@ impl Services {
             let unhealed = group
                 .fault
                 .as_ref()
-                .and_then(|_| self.why_unhealed(serving.database_id().group(group.group)));
+                .and_then(|_| self.why_unhealed(serving.router.handle.layout.group(group.group)));
             let mut status = group_status(&meta, group);
             if is_tie_breaker && partition.is_some() {
                 status.digest.clear();

@@ -106,7 +106,7 @@ impl Services {
             return Err(ClusterError::new(ErrorCode::NotFound, what));
         };
         // A view is kept before its index counts as applied.
-        let view = serving.verify.view(serving.database_id().group(group), index);
+        let view = serving.verify.view(serving.router.handle.layout.group(group), index);
         if view.is_none() && applied >= index {
             let what = format!("partition {} keeps no state at index {} on this node", partition.0, index.0);
             return Err(ClusterError::new(ErrorCode::NotFound, what));

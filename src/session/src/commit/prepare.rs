@@ -93,6 +93,7 @@ impl Transaction {
             return Ok(());
         }
         writes.keys().try_for_each(|partition| self.manager.router.handle.check_room(*partition))?;
+        self.manager.database().check_quota(|| writes.values().flatten().all(Write::is_deletion))?;
         let can_stage = self.manager.router.can_stage();
         for (partition, writes) in writes.iter().filter(|_| !can_stage) {
             let bytes: usize = writes.iter().map(Write::size).sum();

@@ -1,20 +1,20 @@
-//! `CREATE`, `DROP`, `UNDROP` and `PURGE DATABASE`, roles in single databases, and the lists of both.
+//! `CREATE`, `ALTER`, `DROP`, `UNDROP` and `PURGE DATABASE`, and roles in single databases.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
 use kotoba_consensus::placement::{
-    MetaState,
+    Duty, MetaState,
     database::{
-        DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseRefusal, DatabaseStatus, Directory,
-        SYSTEM_NAME,
+        CopySource, DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseOptions, DatabaseRefusal,
+        Directory, SYSTEM_NAME,
     },
 };
 use kotoba_isolation::errors::failure;
-use kotoba_node::users::{Change, Login, refused};
+use kotoba_node::users::{Change, Login};
 use kotoba_query::{
-    DateTime, Error, Failure, IfExists, Zone,
-    databases::{DatabaseCommand, DatabaseInfo, RoleGrant, Wait},
+    Error, Failure, IfExists, Value,
+    databases::{DatabaseCommand, Options, Wait},
 };
 use kotoba_rpc::{
     error::{ClusterError, DATABASE_NOT_FOUND, ErrorCode},
@@ -25,13 +25,11 @@ use kotoba_runtime::clock;
 use tokio::time::{sleep, timeout};
 
 use super::Databases;
-use crate::PAUSE;
+use crate::{PAUSE, TransactionManager};
 
 const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 /// How long a command without `WAIT` waits for its database.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
-/// How long a list waits for the meta group. Then it shows what this node knows.
-const LIST_WAIT: Duration = Duration::from_secs(1);
 /// A century. A longer time in a command or a setting means as much.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
@@ -45,9 +43,25 @@ impl Databases {
         self.resources.users.authorize(login, Some(Role::Admin), "changing databases").map_err(failure)?;
         kotoba_runtime::info!(by = login.name(), ?command, "changing databases");
         match command {
-            DatabaseCommand::Create { name, if_exists, partitions, primaries, wait } => {
-                let partitions = self.check_creation(&name, partitions.unwrap_or(1), primaries)?;
-                self.create(&name.to_ascii_lowercase(), if_exists, partitions, wait).await
+            DatabaseCommand::Create { name, if_exists, source, as_of, options, wait } => {
+                self.check_creation()?;
+                let source = match source {
+                    Some(source) => Some((
+                        self.open(&DatabaseRef::name(&source).with_data().map_err(failure)?, login)
+                            .await
+                            .map_err(failure)?,
+                        as_of,
+                    )),
+                    None => None,
+                };
+                self.create(&name.to_ascii_lowercase(), if_exists, source, options, wait).await
+            }
+            DatabaseCommand::Alter { name, if_exists, options, wait } => {
+                match self.directory().named(&name.to_ascii_lowercase()) {
+                    Some(id) => self.alter(id, &name, options, wait).await,
+                    None if if_exists => Ok(()),
+                    None => Err(failure(DatabaseRef::name(&name).not_found())),
+                }
             }
             DatabaseCommand::Drop { name, if_exists, destroys, wait } => match self.holder_of(&name) {
                 Some(id) => self.drop_database(id, destroys, wait).await,
@@ -88,7 +102,7 @@ impl Databases {
         self.default.router.has_commit_ids().then_some(()).ok_or_else(|| unsupported(message))
     }
 
-    fn check_creation(&self, name: &str, partitions: u64, primaries: Option<u64>) -> Result<u32, Failure> {
+    pub(super) fn check_creation(&self) -> Result<(), Failure> {
         self.require_level()?;
         if !self.default.settings().allows_create_database() {
             return Err(unsupported(
@@ -96,47 +110,172 @@ impl Databases {
                  database. An admin allows it with CALL db.settings.set('allow_create_database', true).",
             ));
         }
+        Ok(())
+    }
+
+    fn check_topology(&self, Options { primaries, secondaries, .. }: Options) -> Result<(), Failure> {
         let meta = self.default.router.handle.meta();
         let copies = u64::from(meta.replication_factor).min(meta.voting().count() as u64);
         if primaries.is_some_and(|primaries| primaries != copies) {
             return Err(unsupported(&format!(
-                "Every database of this cluster has {copies} primaries: leave out TOPOLOGY."
+                "Every database of this cluster has {copies} primaries: leave out PRIMARIES."
             )));
         }
-        let partitions =
-            u32::try_from(partitions).ok().filter(|count| (1..=DATABASE_PARTITIONS_MAX).contains(count));
-        partitions.ok_or_else(|| refusal("create", name, DatabaseRefusal::PartitionCount))
+        let spare = (meta.voting().count()
+            + meta.active().filter(|(_, member)| member.duty == Duty::Learn).count())
+            as u64
+            - copies;
+        if secondaries > Some(spare) {
+            return Err(Failure {
+                code: ARGUMENT,
+                message: format!("The cluster has {spare} nodes for secondaries: add nodes first."),
+            });
+        }
+        Ok(())
     }
 
+    /// A branch has a source, and may have a point in time there.
     async fn create(
         self: &Arc<Self>,
         name: &str,
         if_exists: IfExists,
-        partitions: u32,
+        source: Option<(Arc<TransactionManager>, Option<Value>)>,
+        options: Options,
         wait: Wait,
     ) -> Result<(), Failure> {
-        let router = &self.default.router;
-        let shared = &router.handle.shared;
-        let is_fit = |peer| {
-            (peer == shared.peer || router.peers.is_connected(peer)) && shared.health.borrow().is_fit(peer)
-        };
-        let creation = |meta: &MetaState, _: &Directory| Step::Create {
-            name: name.to_owned(),
-            voters: shared.plan(meta, &shared.absent()).place_database(partitions, is_fit),
+        self.check_topology(options)?;
+        let inherited =
+            source.as_ref().map_or(1, |(source, _)| source.layout().partitions.min(DATABASE_PARTITIONS_MAX));
+        let partitions = partition_count("create", name, options.partitions.unwrap_or(inherited.into()))?;
+        let past = match &source {
+            Some((source, Some(moment))) => Some(
+                source.snapshot_at(source.point_in_time(moment).map_err(failure)?).await.map_err(failure)?,
+            ),
+            _ => None,
         };
         loop {
             match (self.holder_of(name), if_exists) {
-                (Some(id), _) if !self.directory().is_open(id) => self.wait_for(id, Wait::Default).await?,
+                (Some(id), _)
+                    if self.directory().get(id).is_some_and(|holder| holder.kept_until.is_some()) =>
+                {
+                    self.wait_for(id, Wait::Default).await?;
+                }
+                (Some(id), IfExists::Replace)
+                    if source.as_ref().is_some_and(|(source, _)| source.database().id == id) =>
+                {
+                    return Err(unsupported(
+                        "A branch cannot replace its source: give it another name, or use db.revert().",
+                    ));
+                }
                 (Some(id), IfExists::Replace) => self.drop_database(id, false, Wait::Default).await?,
-                (Some(id), IfExists::Keep) => return self.wait_for(id, wait).await,
+                (Some(id), IfExists::Keep) if self.directory().is_open(id) => {
+                    return self.wait_for(id, wait).await;
+                }
+                (Some(id), IfExists::Keep) => return self.wait_for_copy(id, wait).await,
                 (Some(_), IfExists::Fail) => return Err(refusal("create", name, DatabaseRefusal::NameTaken)),
-                (None, _) => match self.change(&creation).await.map_err(failure)? {
-                    Ok(()) => return self.wait_for(self.holder_of(name).unwrap_or_default(), wait).await,
-                    Err(DatabaseRefusal::NameTaken) => {}
-                    Err(why) => return Err(refusal("create", name, why)),
-                },
+                (None, _) => {
+                    let origin = match &source {
+                        Some((source, _)) => {
+                            Some(source.current().branch_source(past).await.map_err(failure)?)
+                        }
+                        None => None,
+                    };
+                    let creation = |meta: &MetaState, _: &Directory| Step::Create {
+                        name: name.to_owned(),
+                        layout: self.place(meta, partitions, origin),
+                        options: configured(DatabaseOptions::default(), options),
+                    };
+                    match (self.change(&creation).await.map_err(failure)?, self.holder_of(name)) {
+                        (Ok(()), Some(id)) if origin.is_some() => return self.wait_for_copy(id, wait).await,
+                        (Ok(()), Some(id)) => return self.wait_for(id, wait).await,
+                        (Ok(()), None) => return Ok(()),
+                        (Err(DatabaseRefusal::NameTaken), _) => {}
+                        (Err(why), _) => return Err(refusal("create", name, why)),
+                    }
+                }
             }
         }
+    }
+
+    async fn alter(
+        self: &Arc<Self>,
+        id: DatabaseId,
+        name: &str,
+        options: Options,
+        wait: Wait,
+    ) -> Result<(), Failure> {
+        self.require_level().and(self.check_topology(options))?;
+        let (directory, refused) = (self.directory(), |why| refusal("alter", name, why));
+        let database = directory
+            .get(id)
+            .filter(|database| database.is_open())
+            .ok_or_else(|| refused(DatabaseRefusal::Busy))?;
+        let (manager, target) = (
+            self.for_peer(database.layout).map_err(failure)?,
+            database.copy.as_ref().map(|copy| copy.target),
+        );
+        let wanted = options.partitions.filter(|count| *count != u64::from(manager.layout().partitions));
+        match (wanted.map(|count| partition_count("alter", name, count)).transpose()?, target) {
+            (None, Some(target)) if options.partitions.is_some() => {
+                let cancel = Step::Cancel(target, "ALTER DATABASE has kept the partitions".into());
+                self.change(&|_, _| cancel.clone()).await.map_err(failure)?.map_err(refused)?;
+            }
+            (Some(count), target)
+                if target.and_then(|target| directory.partitions(target)) != Some(count) =>
+            {
+                let source = (CopySource::Own(database.layout), manager.last_index().await.map_err(failure)?);
+                self.change(&|meta, _| Step::Repartition(id, self.place(meta, count, Some(source))))
+                    .await
+                    .map_err(failure)?
+                    .map_err(refused)?;
+            }
+            _ => {}
+        }
+        if configured(database.options, options) != database.options {
+            let configure = |_: &MetaState, now: &Directory| {
+                Step::Configure(id, configured(now.get(id).unwrap_or(database).options, options))
+            };
+            self.change(&configure).await.map_err(failure)?.map_err(refused)?;
+        }
+        if wanted.is_some() { self.wait_for_copy(id, wait).await } else { self.wait_for(id, wait).await }
+    }
+
+    /// Without a `WAIT` this takes as long as the copy does.
+    async fn wait_for_copy(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
+        let mut changes = self.default.router.handle.shared.directory.subscribe();
+        let copying = async {
+            changes
+                .wait_for(|directory| directory.get(id).is_none_or(|database| database.copy.is_none()))
+                .await
+                .map(drop)
+        };
+        match wait {
+            Wait::No => return Ok(()),
+            Wait::Default => _ = copying.await,
+            Wait::Seconds(seconds) => {
+                let what = format!("the copy goes on after {seconds} seconds: see SHOW DATABASES");
+                _ = timeout(Duration::from_secs(seconds.min(SECONDS_MAX)), copying)
+                    .await
+                    .map_err(|_| failure(ClusterError::new(ErrorCode::UnknownOutcome, what)))?;
+            }
+        }
+        let directory = self.directory();
+        if let Some(why) =
+            directory.get(id).map_or(Some("the database was dropped"), |database| database.failure.as_deref())
+        {
+            return Err(Failure {
+                code: Error::DATABASE,
+                message: format!("The copy was cancelled: {why}. See SHOW DATABASES."),
+            });
+        }
+        self.wait_for(id, Wait::Default).await?;
+        // After a failure the database's own leader completes this.
+        if let Some(manager) = self.get(id.home())
+            && let Err(error) = manager.current().settle_schema().await
+        {
+            kotoba_runtime::warn!("the constraints of database {id} are not checked yet: {}", error.what());
+        }
+        Ok(())
     }
 
     async fn drop_database(
@@ -174,14 +313,14 @@ impl Databases {
     }
 
     /// Drives a database's job. Whatever is left of it, the meta group's leader resumes.
-    async fn wait_for(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
+    pub(super) async fn wait_for(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
         let limit = match wait {
             Wait::No => return Ok(()),
             Wait::Default => DEFAULT_WAIT,
             Wait::Seconds(seconds) => Duration::from_secs(seconds.min(SECONDS_MAX)),
         };
         let finishing = async {
-            while self.finish(id).await.is_err() {
+            while self.finish(id, false).await.is_err() {
                 sleep(10 * PAUSE).await;
             }
         };
@@ -202,82 +341,26 @@ impl Databases {
     /// The dropped and stopping databases of a name, in the order of their creation.
     fn dropped(&self, name: &str) -> Vec<DatabaseId> {
         let directory = self.directory();
-        let dropped = directory
-            .iter()
-            .filter(|(_, database)| database.epoch.is_sealed() && database.name.eq_ignore_ascii_case(name));
+        let dropped = directory.iter().filter(|(_, database)| {
+            database.kept_until.is_some() && database.name.eq_ignore_ascii_case(name)
+        });
         dropped.map(|(id, _)| id).collect()
     }
+}
 
-    /// The databases that a user may see: `neo4j` first, and `system` last.
-    pub(crate) async fn list(&self, login: &Login) -> Vec<DatabaseInfo> {
-        _ = timeout(LIST_WAIT, self.catch_up()).await;
-        let (meta, directory) = self.default.router.handle.shared.meta_and_directory();
-        let named =
-            |name: &str| DatabaseInfo { name: name.to_owned(), status: "online", ..DatabaseInfo::default() };
-        let info = |name: &str, id: DatabaseId, partitions| {
-            let voters = id
-                .groups(partitions)
-                .skip(1)
-                .filter_map(|group| meta.map.group(group))
-                .flat_map(|group| group.data_voters());
-            let nodes = BTreeSet::from_iter(voters.map(|place| meta.members[&place.peer].node.0.clone()))
-                .into_iter()
-                .collect();
-            DatabaseInfo {
-                id: Some(id.0),
-                is_default: id.is_default(),
-                partitions: Some(partitions),
-                nodes,
-                ..named(name)
-            }
-        };
-        let mut all = vec![info(DEFAULT_NAME, DatabaseId::DEFAULT, meta.map.partition_count)];
-        for (id, database) in directory.iter().filter(|(id, _)| self.is_visible(*id, login)) {
-            let (status, kept_until) = match database.status() {
-                DatabaseStatus::Starting => ("starting", None),
-                DatabaseStatus::Online => ("online", None),
-                DatabaseStatus::Stopping => ("stopping", None),
-                DatabaseStatus::Dropped => ("dropped", database.kept_until),
-            };
-            let kept_until = kept_until.map(|seconds| DateTime {
-                seconds: seconds.cast_signed(),
-                nanoseconds: 0,
-                zone: Zone::Offset(0),
-            });
-            all.push(DatabaseInfo { status, kept_until, ..info(&database.name, id, database.partitions()) });
-        }
-        all[1..].sort_by(|first, second| first.name.cmp(&second.name));
-        // Programs that were written for one database may expect one row.
-        let has_several = directory.version() > 0 || self.default.settings().allows_create_database();
-        all.extend(has_several.then(|| named(SYSTEM_NAME)));
-        all
-    }
+pub(super) fn partition_count(verb: &str, name: &str, count: u64) -> Result<u32, Failure> {
+    let count = u32::try_from(count).ok().filter(|count| (1..=DATABASE_PARTITIONS_MAX).contains(count));
+    count.ok_or_else(|| refusal(verb, name, DatabaseRefusal::PartitionCount))
+}
 
-    /// The roles of a user, or of the login's. Only an admin sees another's.
-    pub(crate) fn role_grants(
-        &self,
-        login: &Login,
-        user: Option<&str>,
-    ) -> Result<Vec<RoleGrant>, ClusterError> {
-        let (users, own, directory) = (&self.resources.users, login.name(), self.directory());
-        let user = user.unwrap_or(&own);
-        users.authorize(login, (user != own).then_some(Role::Admin), "listing another user's privileges")?;
-        let grant = |role: &Role, database: &str| RoleGrant {
-            user: user.to_owned(),
-            role: role.to_string(),
-            database: database.to_owned(),
-        };
-        if user.is_empty() {
-            return Ok(vec![grant(&Role::Admin, "*")]);
-        }
-        let accounts = users.accounts()?;
-        let account =
-            accounts.get(user).ok_or_else(|| refused(format!("user {user:.100} does not exist")))?;
-        let scoped = account.grants.iter().filter(|(id, _)| directory.is_open(*id));
-        let scoped = scoped.map(|(id, role)| {
-            grant(role, directory.get(*id).map_or(DEFAULT_NAME, |database| &database.name))
-        });
-        Ok(account.roles.iter().map(|role| grant(role, "*")).chain(scoped).collect())
+fn configured(before: DatabaseOptions, options: Options) -> DatabaseOptions {
+    DatabaseOptions {
+        quota_bytes: options
+            .quota_mib
+            .map(|mib| mib.saturating_mul(1 << 20))
+            .or(before.quota_bytes)
+            .filter(|_| !options.removes_quota),
+        secondaries: options.secondaries.and_then(|count| count.try_into().ok()).or(before.secondaries),
     }
 }
 

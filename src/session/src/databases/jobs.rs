@@ -1,21 +1,21 @@
 //! Changes the [directory](Directory) by compare-and-set, and carries out the steps of its jobs.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
-use futures_util::future::try_join_all;
 use kotoba_consensus::{
     placement::{
         LevelCommand, MetaState,
         database::{
-            DatabaseCommand, DatabaseId, DatabaseRefusal, Directory, DirectoryChange, JobStep, SealEpoch,
+            ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseRefusal, Directory,
+            DirectoryChange, JobStep, NewLayout, SealEpoch,
         },
     },
     raft::GroupId,
 };
-use kotoba_graph::seal;
+use kotoba_graph::seal::Seal;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::clock;
-use kotoba_txn::WriteScope;
+use kotoba_txn::Timestamp;
 use tokio::time::timeout;
 
 use super::Databases;
@@ -23,7 +23,7 @@ use crate::{TransactionManager, random_bytes};
 
 impl Databases {
     /// Learns of every change of the directory that was acknowledged before the call.
-    pub(super) async fn catch_up(&self) -> Result<(), ClusterError> {
+    pub(crate) async fn catch_up(&self) -> Result<(), ClusterError> {
         let router = &self.default.router;
         let reading = async {
             let index = router.barriers.confirm(GroupId::META, router.deadline).await.ok()?;
@@ -62,17 +62,58 @@ impl Databases {
         }
     }
 
-    /// Runs a database's job to its end.
-    pub(super) async fn finish(self: &Arc<Self>, id: DatabaseId) -> Result<(), ClusterError> {
-        while let Some((step, manager)) = self.next_step(id).zip(self.get(id)) {
-            let command = match step {
-                JobStep::Seal(epoch) => {
-                    manager.seal(epoch).await.map(|()| DatabaseCommand::Finish(id, epoch))?
+    /// [`Self::catch_up`] in a cluster that can have a directory.
+    pub async fn catch_up_if_used(&self) -> Result<(), ClusterError> {
+        if self.default.router.has_commit_ids() { Box::pin(self.catch_up()).await } else { Ok(()) }
+    }
+
+    /// Returns false after a refusal: then another node has taken the step, or has made it obsolete.
+    pub(super) async fn propose(&self, command: DatabaseCommand) -> Result<bool, ClusterError> {
+        Ok(self.change(&|_, _| command.clone()).await?.is_ok())
+    }
+
+    /// Places a new layout on the nodes that are fit.
+    pub(super) fn place(
+        &self,
+        meta: &MetaState,
+        partitions: u32,
+        source: Option<(CopySource, u64)>,
+    ) -> NewLayout {
+        let (router, shared) = (&self.default.router, &self.default.router.handle.shared);
+        let is_fit = |peer| {
+            (peer == shared.peer || router.peers.is_connected(peer)) && shared.health.borrow().is_fit(peer)
+        };
+        NewLayout { voters: shared.plan(meta, &shared.absent()).place_database(partitions, is_fit), source }
+    }
+
+    /// Runs a database's job as far as it can go now. Only the meta group's leader runs that of a copy.
+    pub(super) async fn finish(
+        self: &Arc<Self>,
+        id: DatabaseId,
+        takes_copies: bool,
+    ) -> Result<(), ClusterError> {
+        while let Some(step) = self.next_step(id) {
+            match step {
+                JobStep::Seal(layout, epoch) => {
+                    let manager = self.for_peer(layout)?;
+                    let inheritance =
+                        self.directory().get(id).and_then(|database| database.inheritance.clone());
+                    if epoch.is_sealed() {
+                        manager.seal(epoch, Timestamp::ZERO).await?;
+                    } else {
+                        manager.unseal(epoch, inheritance).await?;
+                    }
+                    self.propose(DatabaseCommand::Finish(id, epoch)).await?;
                 }
-                JobStep::Propose(command) => command,
-            };
-            // After a refusal another node has taken the step.
-            _ = self.change(&|_, _| command.clone()).await?;
+                JobStep::Copy(_) | JobStep::Restart(_) | JobStep::Propose(DatabaseCommand::Resume(..))
+                    if !takes_copies || !self.default.router.routing.leads(GroupId::META) =>
+                {
+                    break;
+                }
+                JobStep::Copy(job) => Box::pin(self.copy(job)).await?,
+                JobStep::Restart(job) => Box::pin(self.restart(&job)).await?,
+                JobStep::Propose(command) => _ = self.propose(command).await?,
+            }
         }
         Ok(())
     }
@@ -83,12 +124,23 @@ impl Databases {
 }
 
 impl TransactionManager {
-    /// Has every partition commit a seal epoch. A database that opens must also have an oracle.
-    async fn seal(&self, epoch: SealEpoch) -> Result<(), ClusterError> {
-        let until = self.router.deadline();
-        let propose =
-            |partition| self.proposer.propose(partition, seal::entry(epoch), WriteScope::All, until);
-        try_join_all(self.router.partitions().map(propose)).await?;
-        if epoch.is_sealed() { Ok(()) } else { self.timestamps.allocate_timestamp(until).await.map(drop) }
+    pub(super) async fn seal(&self, epoch: SealEpoch, timestamp: Timestamp) -> Result<(), ClusterError> {
+        self.propose_everywhere(Seal { epoch, timestamp }.entry()).await
+    }
+
+    /// Opens the partitions above every timestamp that was issued for their sources.
+    async fn unseal(
+        &self,
+        epoch: SealEpoch,
+        inheritance: Option<Box<ControlState>>,
+    ) -> Result<(), ClusterError> {
+        if let Some(state) = inheritance {
+            let outcome = || async {
+                (self.read_control().await && self.database().reserved.load(Ordering::Acquire) > 0)
+                    .then_some(true)
+            };
+            self.registers.propose_until(&LevelCommand::Inherit(state), outcome).await?;
+        }
+        self.seal(epoch, self.timestamps.allocate_timestamp(self.router.deadline()).await?).await
     }
 }

@@ -1,24 +1,36 @@
-//! A node's databases: one [`TransactionManager`] for each, from its creation to its purge. `docs/databases.md` has the protocol.
+//! A node's databases: one [`TransactionManager`] for each of their layouts. `docs/databases.md` has the protocol.
 //!
 //! | module | role |
 //! |---|---|
-//! | `commands` | `CREATE DATABASE` and its like, and the lists |
+//! | `commands` | `CREATE DATABASE` and its like |
+//! | `listing` | `SHOW DATABASES` and `SHOW USER PRIVILEGES` |
+//! | `layouts` | moves clients to the current layout |
+//! | `copy` | drives branches and repartitioning |
+//! | `load` | takes a backup from a client |
+//! | `pages` | the reads and log entries of copies |
+//! | `quota` | measures databases |
 //! | `jobs` | changes the directory, and seals partitions |
 //! | `supervisor` | follows the directory, resumes jobs, and hibernates unused databases |
 
 mod commands;
+mod copy;
 mod jobs;
+mod layouts;
+mod listing;
+mod load;
+mod pages;
+mod quota;
 mod supervisor;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
 use futures_util::future::{BoxFuture, join};
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId, Directory, SYSTEM_NAME};
+use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId, SYSTEM_NAME};
 use kotoba_node::{
     routing::Router,
     users::{Login, Users},
@@ -27,6 +39,7 @@ use kotoba_query::Pool;
 use kotoba_rpc::{error::ClusterError, net::database::DatabaseRef, types::Role};
 use kotoba_runtime::scheduler::Scheduler;
 use kotoba_search::IndexDirectory;
+use tokio::task::JoinHandle;
 
 use crate::{
     NodeResources, StatementFiles, TransactionManager,
@@ -43,17 +56,20 @@ use crate::{
 
 #[derive(Debug)]
 pub struct Databases {
+    /// That of the genesis layout.
     pub default: Arc<TransactionManager>,
-    others: Mutex<BTreeMap<DatabaseId, Arc<TransactionManager>>>,
+    others: Mutex<BTreeMap<LayoutId, Arc<TransactionManager>>>,
     resources: NodeResources,
     /// The data directory. `None`: search indexes live in memory.
     data_dir: Option<IndexDirectory>,
     /// Held during a change of the directory, because concurrent ones would only make each other retry.
     changing: tokio::sync::Mutex<()>,
+    /// The jobs that this node has seen as the meta group's leader, with their tasks.
+    jobs: Mutex<BTreeMap<DatabaseId, Option<JoinHandle<()>>>>,
 }
 
 impl Databases {
-    /// The folder of the data directory that has one for each further database.
+    /// The folder of the data directory that has one for each further layout.
     pub const FOLDER: &str = "databases";
 
     /// # Errors
@@ -66,8 +82,11 @@ impl Databases {
         files: StatementFiles,
         data_dir: Option<IndexDirectory>,
     ) -> Result<Arc<Self>, ClusterError> {
-        let (nonce, pool, shared) =
-            (u64::from_le_bytes(random_bytes()?), Pool::new(budget.query_bytes), &router.handle.shared);
+        let (nonce, pool, shared) = (
+            u64::from_le_bytes(random_bytes()?),
+            Pool::new(budget.query_bytes).for_new_tenant(),
+            &router.handle.shared,
+        );
         let resources = NodeResources {
             nonce,
             budget,
@@ -83,12 +102,13 @@ impl Databases {
             drain: Arc::default(),
         };
         let databases = Arc::new_cyclic(|weak: &Weak<Self>| {
-            let indexes = index_directory(data_dir.as_ref(), DatabaseId::DEFAULT);
+            let indexes = index_directory(data_dir.as_ref(), LayoutId::GENESIS);
             let default =
-                TransactionManager::start(Arc::clone(router), weak.clone(), resources.clone(), indexes);
+                TransactionManager::start(Arc::clone(router), None, weak.clone(), resources.clone(), indexes);
             Self {
                 default,
                 others: Mutex::default(),
+                jobs: Mutex::default(),
                 resources,
                 data_dir,
                 changing: tokio::sync::Mutex::default(),
@@ -103,31 +123,41 @@ impl Databases {
         Ok(databases)
     }
 
-    /// Where a database's own files are.
-    pub fn folder(data_dir: &Path, id: DatabaseId) -> PathBuf {
-        if id.is_default() { data_dir.to_owned() } else { data_dir.join(Self::FOLDER).join(id.to_string()) }
+    /// Where a layout's own files are.
+    pub fn folder(data_dir: &Path, id: LayoutId) -> PathBuf {
+        if id.is_genesis() { data_dir.to_owned() } else { data_dir.join(Self::FOLDER).join(id.0.to_string()) }
     }
 
-    /// A database, dropped or not. `None`: it is purged, or not known here yet.
-    pub fn get(self: &Arc<Self>, id: DatabaseId) -> Option<Arc<TransactionManager>> {
-        if id.is_default() {
+    /// `None`: the layout is deleted, or not known here yet.
+    pub fn get(self: &Arc<Self>, id: LayoutId) -> Option<Arc<TransactionManager>> {
+        if id.is_genesis() {
             return Some(Arc::clone(&self.default));
         }
-        let mut others = self.others();
-        if let Some(manager) = others.get(&id) {
+        if let Some(manager) = self.others().get(&id) {
             return Some(Arc::clone(manager));
         }
-        let (router, indexes) =
-            (self.default.router.of_database(id)?, index_directory(self.data_dir.as_ref(), id));
-        let manager =
-            TransactionManager::start(router, Arc::downgrade(self), self.resources.clone(), indexes);
-        Some(Arc::clone(others.entry(id).or_insert(manager)))
+        let home = self.default.router.handle.shared.layout(id)?.database.id.home();
+        let home = if home == id { None } else { Some(self.get(home)?) };
+        Some(Arc::clone(match self.others().entry(id) {
+            Entry::Occupied(started) => started.into_mut(),
+            Entry::Vacant(entry) => {
+                let (router, indexes) =
+                    (self.default.router.of_layout(id)?, index_directory(self.data_dir.as_ref(), id));
+                entry.insert(TransactionManager::start(
+                    router,
+                    home.as_deref(),
+                    Arc::downgrade(self),
+                    self.resources.clone(),
+                    indexes,
+                ))
+            }
+        }))
     }
 
-    /// The database for another node's request.
-    pub fn for_peer(self: &Arc<Self>, id: DatabaseId) -> Result<Arc<TransactionManager>, ClusterError> {
+    /// The layout for the cluster's own work, which goes on in a dropped database.
+    pub fn for_peer(self: &Arc<Self>, id: LayoutId) -> Result<Arc<TransactionManager>, ClusterError> {
         self.get(id)
-            .ok_or_else(|| ClusterError::Unavailable(format!("database {id} is not known at this node")))
+            .ok_or_else(|| ClusterError::Unavailable(format!("layout {} is not known at this node", id.0)))
     }
 
     /// The database for a client's request. One in which the user has no role does not exist.
@@ -157,10 +187,11 @@ impl Databases {
             DatabaseRef::Name(name) => self.directory().named(name)?,
             DatabaseRef::Id(id) => *id,
         };
-        let manager =
-            self.get(id).filter(|manager| manager.database().is_open() && self.is_visible(id, login))?;
+        let manager = self
+            .get(id.home())
+            .filter(|manager| manager.database().is_open() && self.is_visible(id, login))?;
         manager.database().touch();
-        Some(manager)
+        Some(manager.current())
     }
 
     /// The databases that a user can read.
@@ -186,11 +217,11 @@ impl Databases {
         self.default.router.handle.shared.directory()
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeMap<DatabaseId, Arc<TransactionManager>>> {
+    fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<TransactionManager>>> {
         self.others.lock().expect("no holder of this lock panics")
     }
 }
 
-fn index_directory(data_dir: Option<&IndexDirectory>, id: DatabaseId) -> Option<IndexDirectory> {
+fn index_directory(data_dir: Option<&IndexDirectory>, id: LayoutId) -> Option<IndexDirectory> {
     data_dir.map(|root| IndexDirectory { path: Databases::folder(&root.path, id).join("search"), ..*root })
 }

@@ -1,12 +1,11 @@
 //! Follows the directory, resumes jobs whose coordinator has died, and hibernates unused databases.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use kotoba_consensus::{
     placement::database::{DatabaseId, Directory},
     raft::GroupId,
@@ -25,7 +24,8 @@ const RETENTION_TICKS: u32 = 1800;
 
 pub(super) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
     if directory.wait_for(|directory| directory.version() > 0).await.is_ok() {
-        Box::pin(join(follow(&databases, directory), run_timers(&databases))).await;
+        Box::pin(join3(follow(&databases, directory), run_timers(&databases), super::quota::run(&databases)))
+            .await;
     }
 }
 
@@ -38,11 +38,10 @@ async fn follow(databases: &Weak<Databases>, mut changes: watch::Receiver<Arc<Di
 }
 
 async fn run_timers(databases: &Weak<Databases>) -> Option<()> {
-    let mut jobs = BTreeMap::new();
     for tick in 1.. {
         sleep(TICK).await;
         let databases = databases.upgrade()?;
-        databases.resume_jobs(&mut jobs);
+        databases.resume_jobs(true);
         if tick % bound!(IDLE_TICKS) == 0 {
             databases.hibernate(tick % RETENTION_TICKS == 0);
         }
@@ -51,11 +50,19 @@ async fn run_timers(databases: &Weak<Databases>) -> Option<()> {
 }
 
 impl Databases {
-    /// Every database has a manager here, because its leaders need one even while no client does.
+    /// Every layout has a manager here, because its leaders need one even while no client does.
     fn adopt(self: &Arc<Self>, directory: &Directory) {
-        let purged = Vec::from_iter(self.others().extract_if(.., |id, _| directory.is_purged(*id)));
-        purged.iter().for_each(|(_, manager)| manager.projection.release());
-        directory.iter().for_each(|(id, _)| drop(self.get(id)));
+        let (mut deleted, shared) = (vec![Arc::clone(&self.default)], &self.default.router.handle.shared);
+        self.others().retain(|id, manager| {
+            deleted.extend(directory.is_deleted(*id).then(|| Arc::clone(manager)));
+            shared.layout(*id).is_some()
+        });
+        deleted
+            .iter()
+            .filter(|manager| directory.is_deleted(manager.layout().id))
+            .for_each(|manager| manager.projection.release());
+        directory.layouts().for_each(|(id, _)| drop(self.get(id)));
+        self.resume_jobs(false);
         for (_, activity) in
             self.resources.registry.all().filter(|(_, activity)| !activity.database().is_open())
         {
@@ -63,33 +70,36 @@ impl Databases {
         }
     }
 
-    /// The meta group's leader takes up each job that it sees at two ticks in a row.
-    fn resume_jobs(self: &Arc<Self>, jobs: &mut BTreeMap<DatabaseId, Option<JoinHandle<()>>>) {
-        let (directory, now, mut before) =
-            (self.directory(), clock::time_of_day().as_secs(), std::mem::take(jobs));
+    /// The meta group's leader takes up a copy at once, and any other job when it sees that at two ticks in a row.
+    fn resume_jobs(self: &Arc<Self>, is_tick: bool) {
+        let (directory, now) = (self.directory(), clock::time_of_day().as_secs());
+        let mut jobs = self.jobs.lock().expect("no holder of this lock panics");
+        jobs.retain(|id, task| {
+            task.as_ref().is_some_and(|task| !task.is_finished()) || directory.next_step(*id, now).is_some()
+        });
         if !self.default.router.routing.leads(GroupId::META) || mutant!(M442) {
             return;
         }
-        for id in directory.iter().map(|(id, _)| id).filter(|id| directory.next_step(*id, now).is_some()) {
-            let databases = Arc::clone(self);
-            let job = async move {
-                if let Some(Err(error)) = unless_stopped(&databases.default, databases.finish(id)).await {
-                    kotoba_runtime::warn!("database {id} is still starting or stopping: {}", error.what());
-                }
-            };
-            let seen = before.remove(&id);
-            jobs.insert(
-                id,
-                seen.map(|task| {
-                    task.filter(|task| !task.is_finished()).unwrap_or_else(|| kotoba_runtime::spawn(job))
-                }),
-            );
+        for (id, database) in directory.all().filter(|(id, _)| directory.next_step(*id, now).is_some()) {
+            let is_due = database.copy.is_some()
+                || is_tick && (jobs.contains_key(&id) || !database.retired.is_empty());
+            if !is_due {
+                jobs.extend(is_tick.then_some((id, None)));
+            } else if jobs.entry(id).or_default().as_ref().is_none_or(JoinHandle::is_finished) {
+                jobs.insert(id, Some(kotoba_runtime::spawn(Arc::clone(self).run_job(id))));
+            }
+        }
+    }
+
+    async fn run_job(self: Arc<Self>, id: DatabaseId) {
+        if let Some(Err(error)) = unless_stopped(&self.default, self.finish(id, true)).await {
+            kotoba_runtime::warn!("the job of database {id} will be resumed: {}", error.what());
         }
     }
 
     fn hibernate(&self, collects: bool) {
         self.resources.registry.all().for_each(|(_, activity)| activity.database().touch());
-        for manager in self.others().values() {
+        for manager in self.others().values().filter(|manager| manager.layout().is_home()) {
             if collects && manager.retention().is_ok_and(|retention| retention.period.is_some()) {
                 manager.database().touch();
             }

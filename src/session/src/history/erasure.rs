@@ -167,10 +167,13 @@ impl TransactionManager {
             for entities in Vec::from_iter(erasure.entities(keeps_current)).chunks(bound!(NAMED_MAX)) {
                 if marked_at.is_none_or(|at| at.elapsed() >= RENEWAL) {
                     marked_at = Some(Instant::now());
-                    marks.push(self.mark_erasing(&marks).await?);
+                    marks.push(self.home().mark_erasing(&marks).await?);
                 }
                 activity.is_erasing.store(true, Ordering::Relaxed);
-                self.erase_entities(activity, entities, keeps_current).await?;
+                self.across_layouts(|manager| async move {
+                    manager.erase_entities(activity, entities, keeps_current).await
+                })
+                .await?;
             }
         }
         // An unknown entity may have been collected, and stays in the files until they are rewritten.
@@ -178,12 +181,13 @@ impl TransactionManager {
             return Ok(());
         }
         // The timestamp is issued after the entries were applied.
-        self.change_retention(|retention, now| {
-            retention.erased = retention.erased.max(now);
-            retention.erasing.retain(|mark| !marks.contains(mark));
-            Ok(())
-        })
-        .await
+        self.home()
+            .change_retention(|retention, now| {
+                retention.erased = retention.erased.max(now);
+                retention.erasing.retain(|mark| !marks.contains(mark));
+                Ok(())
+            })
+            .await
     }
 
     /// Has the files rewritten even if this node dies. Returns the mark that replaces the earlier ones.
@@ -301,7 +305,12 @@ impl Transaction {
             (Some(survey), _) => survey,
             (None, Stage::Rehearsal) => {
                 erasure.memory.add(ENTITY_BYTES * (1 + request.targets.len())).map_err(cluster_error)?;
-                manager.fresh_reader(&self.activity).await?.survey(&request).await?
+                let (activity, request) = (&self.activity, &request);
+                manager
+                    .across_layouts(|manager| async move {
+                        manager.fresh_reader(activity).await?.survey(request).await
+                    })
+                    .await?
             }
             (None, _) => {
                 return Err(refusal("the arguments of db.erase have changed while its statement ran"));
@@ -314,10 +323,20 @@ impl Transaction {
         erasure.wait = erasure.wait.max(wait);
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             manager.erase(&self.activity, &erasure).await?;
-            erasure.stage = Stage::Done(manager.await_scrubbed(erasure.wait).await?);
+            erasure.stage = Stage::Done(manager.home().await_scrubbed(erasure.wait).await?);
+            _ = tokio::time::timeout(manager.router.deadline / 4, manager.databases()?.catch_up_if_used())
+                .await;
         }
         let pending = if let Stage::Done(pending) = &erasure.stage { &pending[..] } else { &[] };
         row.push(Value::List(Arc::new(pending.iter().map(|node| text(node)).collect())));
+        let branches = manager.databases()?.branches_of(manager.database().id, &self.activity.client.login);
+        if !branches.is_empty() {
+            let description = format!(
+                "These branches have their own copies, so erase it there too: {}.",
+                branches.join(", ")
+            );
+            self.warn("History.Branched", "The database has branches.", description);
+        }
         self.effects().erasure = Some(erasure);
         Ok(row)
     }

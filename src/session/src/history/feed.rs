@@ -71,7 +71,7 @@ impl TransactionManager {
         from: FeedPosition,
         end: Timestamp,
     ) -> FeedReader {
-        let (mut admitted, mut changed) = Default::default();
+        let (mut admitted, mut changed): (_, Vec<_>) = Default::default();
         if from.timestamp < end {
             let admission = self.closing.admit_any_round(end, from.timestamp).await;
             (admitted, changed) = (admission.admitted, admission.changed);
@@ -79,7 +79,7 @@ impl TransactionManager {
         let reader =
             self.reader(activity, ReadSnapshot::admitted(end, admitted, Locality::Distributed).historical());
         FeedReader {
-            feed: ChangeFeed::new(from, changed),
+            feed: ChangeFeed::new(from, changed.into_iter().map(|group| self.layout().group(group))),
             memory: reader.core.page_memory(),
             reader,
             position: from,
@@ -96,8 +96,9 @@ impl TransactionManager {
                 let what = "other consumers of the change feed hold its share of --query-memory on this node";
                 return Err(ClusterError::new(ErrorCode::Busy, what));
             }
-            let now = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
-            Ok(self.open_feed(&self.feed_activity(), from, now).await)
+            let activity = self.feed_activity();
+            let reader = self.begin_current(&activity, None).await?;
+            Ok(reader.manager.open_feed(&activity, from, reader.core.timestamp()).await)
         })
     }
 }
@@ -112,6 +113,12 @@ impl FeedReader {
     /// The next events. After an empty page the position is the feed's end.
     pub fn next_page(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
         Box::pin(async move {
+            if !self.position.holds_in(self.reader.manager.layout().id) {
+                return Err(super::refusal(format!(
+                    "the cursor is within a commit, and the database was repartitioned since: go on from timestamp {}, which repeats that commit",
+                    self.position.timestamp
+                )));
+            }
             let (mut events, mut bytes) = (Vec::new(), 0);
             while events.len() < bound!(PAGE_EVENTS, 2) && bytes < bound!(PAGE_BYTES, 512) {
                 if let Some(event) = self.feed.pop() {

@@ -45,6 +45,9 @@ impl TransactionManager {
 
     /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
     async fn collect(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        if !self.release_pins(partition).await? {
+            return Ok(false);
+        }
         let reads = Arc::clone(&self.router.reads);
         if !self.step(true, move || reads.is_collectable(partition, horizon)).await?? {
             return Ok(true);
@@ -109,7 +112,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
     }
 }
 
-/// Returns after a pause, once the policy gives work. `None`: the node has stopped.
+/// Returns after a pause, once the policy gives work. `None`: the node has stopped, or the layout is replaced.
 pub(super) async fn tick(
     weak: &Weak<TransactionManager>,
     has_work: fn(&Retention) -> bool,
@@ -121,7 +124,7 @@ pub(super) async fn tick(
         let retention = decode(registers.borrow_and_update().get(Register::Retention));
         if let Some(retention) = retention.ok().filter(has_work) {
             sleep(TICK).await;
-            return Some((weak.upgrade()?, retention));
+            return Some((weak.upgrade().filter(|manager| !manager.layout().is_replaced())?, retention));
         }
         registers.changed().await.ok()?;
     }

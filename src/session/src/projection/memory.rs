@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
 };
 
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_consensus::placement::database::LayoutId;
 use kotoba_node::handle::database::Phase;
 use kotoba_txn::Timestamp;
 
@@ -22,7 +22,7 @@ pub(crate) struct ProjectionMemory {
 
 #[derive(Debug, Default)]
 struct Ledger {
-    holders: BTreeMap<DatabaseId, (Weak<ProjectionService>, Usage)>,
+    holders: BTreeMap<LayoutId, (Weak<ProjectionService>, Usage)>,
     total: Usage,
 }
 
@@ -53,7 +53,7 @@ impl ProjectionService {
     /// The bytes that this database may hold now.
     pub(crate) fn room(&self) -> usize {
         let (ledger, bytes_max) = (self.memory.ledger(), self.memory.bytes_max);
-        let own = ledger.holders.get(&self.router.handle.database.id).map_or(0, |(_, usage)| usage.bytes());
+        let own = ledger.holders.get(&self.router.handle.layout.id).map_or(0, |(_, usage)| usage.bytes());
         // Looking at all databases is worth it only where memory is short.
         let idle = if ledger.total.bytes() > bytes_max / 2 { self.idle_others(&ledger) } else { Vec::new() };
         bytes_max
@@ -63,7 +63,7 @@ impl ProjectionService {
     /// Notes what this database holds, and evicts idle ones if the total is too much.
     pub(crate) fn charge(self: &Arc<Self>, change: impl FnOnce(&mut Usage)) {
         let (mut ledger, handle) = (self.memory.ledger(), &self.router.handle);
-        let before = ledger.holders.remove(&handle.database.id).unwrap_or_default().1;
+        let before = ledger.holders.remove(&handle.layout.id).unwrap_or_default().1;
         let mut after = before;
         change(&mut after);
         if handle.database.phase() == Phase::Purged {
@@ -71,7 +71,7 @@ impl ProjectionService {
         }
         ledger
             .holders
-            .extend((after != Usage::default()).then(|| (handle.database.id, (Arc::downgrade(self), after))));
+            .extend((after != Usage::default()).then(|| (handle.layout.id, (Arc::downgrade(self), after))));
         let total = &mut ledger.total;
         total.parts = std::array::from_fn(|part| total.parts[part] - before.parts[part] + after.parts[part]);
         total.row_cache = total.row_cache - before.row_cache + after.row_cache;
@@ -95,8 +95,13 @@ impl ProjectionService {
     }
 
     fn idle_others(&self, ledger: &Ledger) -> Vec<(Arc<Self>, usize)> {
-        let others = ledger.holders.iter().filter(|(id, _)| **id != self.router.handle.database.id);
+        let others = ledger.holders.iter().filter(|(id, _)| **id != self.router.handle.layout.id);
         let others = others.filter_map(|(_, (service, usage))| Some((service.upgrade()?, usage.bytes())));
-        others.filter(|(service, _)| service.router.handle.database.phase() != Phase::Active).collect()
+        others
+            .filter(|(service, _)| {
+                service.router.handle.database.phase() != Phase::Active
+                    || service.router.handle.layout.is_replaced()
+            })
+            .collect()
     }
 }

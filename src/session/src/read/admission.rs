@@ -122,6 +122,9 @@ impl ReadService {
             None => false,
         };
         let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
+        // A fence here would not hold back the writes to the next layout.
+        let is_fenced =
+            is_fenced && partitions.iter().all(|(partition, _)| !handle.is_sealed(partition.group(), None));
         let reads = Arc::clone(&self.router.reads);
         let is_slow = partitions.iter().any(|(partition, _)| reads.may_scan_long(*partition, None));
         let position = move |((partition, _), admitted): (_, Result<Index, _>)| {

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_consensus::raft::PeerId;
+use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_db_cluster_proto::v1;
+use kotoba_graph::copy::PageRequest;
 use kotoba_rpc::{error::ClusterError, wire::errors};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -30,6 +31,10 @@ pub(crate) enum RemoteRequest {
     Control,
     /// Like `List`, with the name of each one's database, from feature level 10.
     ListWithDatabases,
+    /// Returns an optional page of a partition, from feature level 10.
+    Page(PartitionId, PageRequest),
+    /// Returns whether the node has the latest directory, from feature level 10.
+    Directory,
 }
 
 impl TransactionManager {
@@ -49,6 +54,10 @@ impl TransactionManager {
                 Ok(encoded(&Vec::from_iter(self.registry.list().into_iter().map(|(listing, _)| listing))))
             }
             RemoteRequest::ListWithDatabases => Ok(encoded(&self.registry.list())),
+            RemoteRequest::Page(partition, request) => {
+                Ok(encoded(&self.read_own_page(partition, request).await.ok()))
+            }
+            RemoteRequest::Directory => Ok(encoded(&self.databases()?.catch_up().await.is_ok())),
             RemoteRequest::Control => {
                 Ok(encoded(&self.read_own_control().await.then(|| self.database().control().encode())))
             }

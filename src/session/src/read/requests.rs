@@ -97,7 +97,11 @@ impl ReadService {
         for attempt in 0.. {
             match self.read_all(vec![visit.clone()], reading, &memory, attempt).await.pop() {
                 Some(Ok((_, looked))) => return Ok(looked),
-                Some(Err(error)) if !errors::is_transient(&error) || Instant::now() >= until => {
+                Some(Err(error))
+                    if !errors::is_transient(&error)
+                        || error.code() == kotoba_rpc::error::ErrorCode::Conflict
+                        || Instant::now() >= until =>
+                {
                     return Err(error);
                 }
                 Some(Err(_)) | None => sleep(backoff::polling(began.elapsed())).await,

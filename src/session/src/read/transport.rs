@@ -382,7 +382,18 @@ impl ReadService {
                 }
             };
             indexes.push(match index {
-                Some(Ok(index)) => handle.check_seal(partition.group()).map(|()| index),
+                Some(Ok(_))
+                    if handle.is_sealed(partition.group(), Some(timestamp))
+                        && handle.hint(partition.group()).is_some() =>
+                {
+                    Err(ClusterError::new(
+                        ErrorCode::Conflict,
+                        "the database is being repartitioned or dropped",
+                    ))
+                }
+                Some(Ok(index)) => {
+                    handle.hint(partition.group()).map(|_| index).ok_or(ClusterError::NoLeader)
+                }
                 // Another node may be able to serve the read.
                 None | Some(Err(RequestError::NotHere | RequestError::Faulted(_))) => {
                     Err(ClusterError::NoLeader)

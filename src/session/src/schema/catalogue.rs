@@ -42,7 +42,10 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<D
     loop {
         database.active().await;
         sleep(STALL_TIMEOUT).await;
-        let Some(transactions) = transactions.upgrade() else { return };
+        let Some(transactions) = transactions.upgrade().filter(|manager| !manager.layout().is_replaced())
+        else {
+            return;
+        };
         let now = transactions.schema.catalogue().ok().filter(|catalogue| !catalogue.is_settled());
         // Below feature level 10 the leader may be a release that does not know of retiring keys.
         let is_responsible = |catalogue: &Catalogue| {
@@ -61,6 +64,17 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<D
 }
 
 impl TransactionManager {
+    /// Checks the constraints that a copy has inherited.
+    pub(crate) async fn settle_schema(self: &Arc<Self>) -> Result<(), ClusterError> {
+        self.registers.latest_registers().await?;
+        let catalogue = self.schema.catalogue()?;
+        if catalogue.is_settled() {
+            Ok(())
+        } else {
+            Box::pin(change::resume(&SchemaDriver(self), &catalogue)).await
+        }
+    }
+
     /// Changes the schema, and returns when the change is in force. The result tells whether anything changed.
     pub(crate) async fn change_schema(
         self: &Arc<Self>,
@@ -84,10 +98,14 @@ impl TransactionManager {
             matches!(change, SchemaChange::Create { .. })
                 && change.is_needed(&[rule.compared_for(kind)]) != Ok(true)
         };
-        let done = match catalogue.rules.iter().filter(is_meant).find(|rule| !rule.is_ready) {
-            Some(rule) => change::validate(&SchemaDriver(self), rule).await,
-            None => change::publish(&SchemaDriver(self)).await,
-        };
+        let rule = catalogue.rules.iter().filter(is_meant).find(|rule| !rule.is_ready);
+        let completing = self.across_layouts(|manager| async move {
+            match rule {
+                Some(rule) => change::validate(&SchemaDriver(&manager), rule).await,
+                None => change::publish(&SchemaDriver(&manager)).await,
+            }
+        });
+        let done = completing.await;
         done.map(|()| is_changed).map_err(|error| match error.code() {
             ErrorCode::Constraint => Failure {
                 code: "Neo.DatabaseError.Schema.ConstraintCreationFailed",

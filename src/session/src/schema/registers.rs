@@ -140,7 +140,8 @@ impl RegisterClient {
         Box::pin(async move {
             match LevelCommand::decode(&request.change) {
                 Ok(LevelCommand::Set(change)) if change.value.len() <= OPERATION_BYTES_MAX => {}
-                Ok(LevelCommand::Directory(_)) if request.change.len() <= OPERATION_BYTES_MAX => {}
+                Ok(LevelCommand::Directory(_) | LevelCommand::Inherit(_))
+                    if request.change.len() <= OPERATION_BYTES_MAX => {}
                 _ => return Err(errors::malformed("a change of a register cannot be read")),
             }
             let applied = self.router.handle.propose(GroupId::META, request.change).await;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kotoba_base::InsertAll as _;
-use kotoba_node::handle::database::Phase;
+use kotoba_node::handle::{database::Phase, layout::Stage};
 use kotoba_query::SearchIndex;
 use kotoba_rpc::error::ClusterError;
 use kotoba_search::{self as search, IndexDirectory};
@@ -39,15 +39,18 @@ pub(super) async fn run(manager: Weak<TransactionManager>, directory: Option<Ind
     let supervising = async {
         while let Some(manager) = manager.upgrade() {
             let database = Arc::clone(manager.database());
-            let is_active = database.phase() == Phase::Active;
+            let layout = Arc::clone(manager.layout());
+            let (is_active, is_replaced) = (database.phase() == Phase::Active, layout.is_replaced());
             // An error means that the catalogue cannot be read now, which statements report.
-            let is_done = Box::pin(supervisor.reconcile(&manager, is_active)).await.unwrap_or(false);
+            let is_done =
+                Box::pin(supervisor.reconcile(&manager, is_active && !is_replaced)).await.unwrap_or(false);
             drop(manager);
             let woken = async {
                 tokio::select! {
                     biased;
                     _ = registers.changed() => {}
                     () = added.notified() => {}
+                    () = layout.until(|stage| stage >= Stage::Retired), if !is_replaced => {}
                     () = database.until(|phase| (phase == Phase::Active) != is_active) => {}
                 }
             };
@@ -102,8 +105,7 @@ impl Supervisor {
             if is_wanted && !self.indexers.contains_key(&id) {
                 let local = Arc::clone(manager.search.indexes().entry(id).or_default());
                 let directory = self.directory.as_ref().map(|directory| directory.join(name_of(id)));
-                if let Some(indexes) = self.directory.as_ref().filter(|_| !manager.database().id.is_default())
-                {
+                if let Some(indexes) = self.directory.as_ref().filter(|_| !manager.layout().id.is_genesis()) {
                     let folder = IndexDirectory { path: indexes.path.with_file_name(""), ..*indexes };
                     // The indexer reports a failure.
                     _ = manager.step(true, move || folder.create()).await;

@@ -74,7 +74,7 @@ impl TransactionManager {
         }
         let mut transaction = if statement.only_calls("dbms.transactions.") {
             // The statement reads no data, so it needs neither a new timestamp nor a quorum.
-            self.at(
+            self.current().at(
                 activity,
                 ReadSnapshot::at(self.router.known().max(terms.after.unwrap_or(Timestamp::ZERO))),
                 None,
@@ -158,13 +158,13 @@ impl TransactionManager {
         terms: BeginOptions,
         age: Option<Timestamp>,
     ) -> Result<Transaction, Error> {
-        let beginning = async {
+        let beginning = self.begin_serving(|manager| async move {
             match (terms.as_of, terms.only_reads && terms.level != ReadLevel::Strong) {
-                (Some(moment), _) => Box::pin(self.begin_past(activity, moment)).await.map_err(failure),
-                (None, true) => self.begin_weak(activity, terms).await,
-                (None, false) => self.begin_strong(activity, terms, age).await,
+                (Some(moment), _) => Box::pin(manager.begin_past(activity, moment)).await.map_err(failure),
+                (None, true) => manager.begin_weak(activity, terms).await,
+                (None, false) => manager.begin_strong(activity, terms, age).await,
             }
-        };
+        });
         Ok(activity.within(pin!(beginning)).await?)
     }
 

@@ -95,7 +95,7 @@ impl TransactionManager {
             activity.status().map_err(|failure| to_cluster_error(failure.into()))?;
             // The application can read whole entities without a statement.
             activity.reads_all_properties();
-            let mut transaction = self.begin_again(&activity, age).await?;
+            let mut transaction = self.begin_current(&activity, age).await?;
             transaction.expect_statements();
             Ok(transaction)
         })

@@ -56,15 +56,16 @@ impl Transaction {
             },
         };
         let is_retry = commits && outcome == Ok(false);
-        *self = self.manager.begin_again(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
-            match outcome {
-                Ok(true) => Failure {
-                    code: Error::DATABASE,
-                    message: format!("The last batch is committed, and no other can begin: {error}"),
-                },
-                _ => failure(error),
-            }
-        })?;
+        *self =
+            self.manager.begin_current(&self.activity, is_retry.then_some(age)).await.map_err(|error| {
+                match outcome {
+                    Ok(true) => Failure {
+                        code: Error::DATABASE,
+                        message: format!("The last batch is committed, and no other can begin: {error}"),
+                    },
+                    _ => failure(error),
+                }
+            })?;
         self.core.set_autocommit(true);
         self.core.expect_writes();
         self.input = Some(input);

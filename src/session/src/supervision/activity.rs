@@ -137,6 +137,8 @@ pub(crate) struct Activity {
     pub(crate) client: Arc<Client>,
     /// `USE` may change it before the first statement runs.
     database: Mutex<Arc<DatabaseState>>,
+    /// Its id, for checkpoints.
+    tenant: AtomicU32,
     pub(crate) metadata: Map,
     pub(crate) began: Instant,
     /// The activity's part of the node's query memory.
@@ -221,6 +223,7 @@ impl TransactionManager {
             registration: None,
             client: Arc::clone(client),
             database: Mutex::new(Arc::clone(self.database())),
+            tenant: self.database().id.0.into(),
             metadata: Map::new(),
             began: Instant::now(),
             pool: self.pool.child(),
@@ -250,6 +253,7 @@ impl Activity {
 
     pub(crate) fn move_to(&self, database: &Arc<DatabaseState>) {
         *self.database.lock().expect("no holder of this lock panics") = Arc::clone(database);
+        self.tenant.store(database.id.0, Relaxed);
         self.check_database(database);
     }
 
@@ -411,7 +415,7 @@ impl Activity {
         if self.is_committing() {
             return Ok(());
         }
-        match checkpoint(step, &|| self.status().is_err()) {
+        match checkpoint(step, self.tenant.load(Relaxed), &|| self.status().is_err()) {
             Ok(()) => self.status(),
             // Only the statement runs again; the transaction lives on.
             Err(Interrupt::Overrun) => Err(self.failure(Abort::Interrupt(Interrupt::Overrun))),

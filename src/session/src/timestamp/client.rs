@@ -94,11 +94,16 @@ pub(crate) struct TimestampClient {
 impl TimestampClient {
     pub(crate) fn new(
         router: Arc<Router>,
+        home: Option<&Self>,
         window: Arc<leader_window::Latest>,
         locks: Arc<LockState>,
     ) -> Self {
-        let (oracle, asked) = mpsc::unbounded_channel();
-        kotoba_runtime::spawn(oracle::serve(Arc::downgrade(&router), asked));
+        let start = || {
+            let (oracle, asked) = mpsc::unbounded_channel();
+            kotoba_runtime::spawn(oracle::serve(Arc::downgrade(&router), asked));
+            oracle
+        };
+        let oracle = home.map_or_else(start, |home| home.oracle.clone());
         Self {
             router,
             window,

@@ -63,6 +63,12 @@ async fn answer(
     let leading = || hint.leads().then(|| hint.term());
     let term = leading()?;
     if oracle.as_ref().is_none_or(|(of, _)| *of != term) {
+        // A copy first inherits the timestamps of its source.
+        if handle.shared.directory().get(handle.database.id)?.is_incomplete()
+            && handle.database.reserved.load(std::sync::atomic::Ordering::Acquire) == 0
+        {
+            return None;
+        }
         *oracle = Some((term, Oracle::new(Index::ZERO, bound!(SHARE, 100_000))));
     }
     let (_, oracle) = oracle.as_mut()?;

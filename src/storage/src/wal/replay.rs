@@ -77,7 +77,9 @@ impl Replay {
     /// These groups were in the log. One that is not found any more was among what is lost, and stays known: it
     /// made promises that nobody can repeat.
     pub(super) fn expect(&mut self, groups: &BTreeSet<GroupId>, next: BatchSequence) {
-        let Some(&damage) = self.damage.last() else { return };
+        // A damaged payload hides no group.
+        let is_loss = |damage: &&Damage| !matches!(damage.kind, DamageKind::Entries { .. });
+        let Some(&damage) = self.damage.iter().rfind(is_loss) else { return };
         for &group in groups {
             self.groups.entry(group).or_insert_with(|| {
                 let mut group = GroupReplay::new(Chain::beginning(next), Chain(0));

@@ -7,7 +7,7 @@ use std::{
 
 use kotoba_db_cluster::{
     multiraft::Node,
-    placement::database::DatabaseId,
+    placement::database::INDEX_GAP,
     raft::{GroupId, Index, Position, ReplicaId, Status, WriteToken},
     storage::wal::{GroupWrite, LogIndex, ReadDisk as _, Recovery},
 };
@@ -58,12 +58,12 @@ pub(super) struct Audit {
 }
 
 impl Overseer {
-    /// The databases of which some node runs a replica, or has a durable state.
-    pub(in super::super) fn databases(&self) -> Vec<DatabaseId> {
+    /// The groups of which some node runs a replica, or has a durable state.
+    pub(in super::super) fn held_groups(&self) -> BTreeSet<GroupId> {
         let held = |watched: &Watched| {
             let running =
                 watched.groups.iter().filter(|(_, known)| known.status.is_some()).map(|(group, _)| group);
-            Vec::from_iter(running.chain(watched.audit.store.keys()).copied().map(DatabaseId::of))
+            Vec::from_iter(running.chain(watched.audit.store.keys()).copied())
         };
         self.lock().machines.values().flat_map(held).collect()
     }
@@ -309,7 +309,8 @@ impl Overseen {
 
     fn is_committed(&self, group: GroupId, position: Position) -> bool {
         let term = self.committed.get(&group).and_then(|ledger| ledger.get(&position.index));
-        position.index <= Index(1) || term == Some(&position.term)
+        let is_founding = position.index <= Index(1) || position.index.0 >= INDEX_GAP && position.term.0 == 1;
+        is_founding || term == Some(&position.term)
     }
 
     /// Stored commit indexes name committed entries, and are never lost.
@@ -333,6 +334,12 @@ impl Overseen {
                 continue;
             }
             let state = watched.audit.store.get(&group).copied().unwrap_or_default();
+            // A replica without a state votes while it fetches one.
+            let state = if watched.audit.loss == Some(Loss::State) {
+                state.max(replica.status().start.index)
+            } else {
+                state
+            };
             watched.groups.entry(group).or_default().applied = state;
             let log = watched.kept.as_ref().and_then(|kept| kept.durable(group)).map(|(_, _, log)| log);
             let commit = log

@@ -64,7 +64,13 @@ impl Consumer {
                 ("at", at.clone()),
                 ("limit", Value::Integer(limit.cast_signed())),
             ];
-            let changes = self.query(CHANGES, parameters).await?;
+            let changes = match self.query(CHANGES, parameters).await {
+                Err(error) if error.what().contains("repartitioned since") => {
+                    self.cursor = Value::Null;
+                    return Ok(());
+                }
+                changes => changes?,
+            };
             let is_last = changes.len() < limit as usize;
             changes.iter().for_each(|change| self.apply(change));
             if is_last {

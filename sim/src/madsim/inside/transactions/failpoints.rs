@@ -49,6 +49,8 @@ pub(super) const CHOOSER: u32 = 1000;
 const RARE_ARRIVALS: u32 = 10;
 /// About how many different failpoints a round reaches.
 const FAILPOINTS_PER_ROUND: u64 = 18;
+/// Enough for another node to take up a copy.
+const SWITCH_HOLD: Duration = Duration::from_secs(4);
 const DELAY_MAX: Duration = Duration::from_millis(60);
 
 /// What happens at failpoints.
@@ -117,6 +119,8 @@ pub(super) struct Failpoints {
     pub(super) timestamps: Mutex<Timestamps>,
     injection: Mutex<Injection>,
     schedule: Mutex<Schedule>,
+    /// Tells held switches that another coordinator is about to pause the database.
+    pauses: watch::Sender<()>,
     holds_permille: u32,
     memory_errors_permille: u32,
     striker: Arc<Striker>,
@@ -141,6 +145,7 @@ impl Failpoints {
             timestamps: Mutex::default(),
             injection: Mutex::new(Injection::Delays),
             schedule: Mutex::default(),
+            pauses: watch::Sender::new(()),
             holds_permille: pick("holds", &[0, 30, 30, 60]),
             memory_errors_permille: pick("memory errors", &[0, 0, 0, 0, 20]),
             striker: Striker::start(cluster, overseer, run),
@@ -232,6 +237,26 @@ impl Failpoints {
         (is_rare, if self.chance(permille) { self.up_to(DELAY_MAX) } else { Duration::ZERO })
     }
 
+    /// A copy's coordinator meets a fault, and goes on when a successor has resumed the database.
+    fn hold_switch(&self) -> Waiting<()> {
+        let (election, mut pauses) = (self.profile.shared.election, self.pauses.subscribe());
+        self.striker.aim(Failpoint::Before(Step::Switch), GroupId::META);
+        Box::pin(async move {
+            _ = timeout(SWITCH_HOLD, pauses.changed()).await;
+            sleep(election).await;
+        })
+    }
+
+    /// Writes, erasures and collection then fall between a copy's first page and its seal.
+    fn hold_pause(&self) -> Waiting<()> {
+        let has_predecessor = self.pauses.send(()).is_ok();
+        pause(if has_predecessor {
+            3 * self.profile.shared.election
+        } else {
+            self.up_to(SWITCH_HOLD / 2) * self.below(2) as u32
+        })
+    }
+
     /// What a task waits for among faults.
     fn disturb(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         let (is_rare, delay) = self.arrive(failpoint);
@@ -290,6 +315,8 @@ impl Probe for Failpoints {
             (Injection::DropProposals(to), Failpoint::Before(Step::Proposal)) if to == group => {
                 Box::pin(pending())
             }
+            (Injection::Faults, Failpoint::Before(Step::Switch)) if self.below(3) == 2 => self.hold_switch(),
+            (_, Failpoint::Before(Step::Pause)) => self.hold_pause(),
             (Injection::Delays, _) => pause(self.arrive(failpoint).1),
             (Injection::Jitter, _) if self.chance(300) => pause(self.up_to(2 * DELAY_MAX)),
             (Injection::Faults, _) => self.disturb(failpoint, group),

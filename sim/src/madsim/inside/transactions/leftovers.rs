@@ -11,7 +11,7 @@ use std::{
 use kotoba_db_cluster::{
     client::Client,
     graph::{applied, transaction::left_of},
-    placement::PartitionId,
+    placement::{PartitionId, database::LayoutId},
     raft::GroupId,
     storage::graph_store::{GraphStore as _, KeyRange, Order, ReadView as _, RedbStore},
     txn::Record,
@@ -25,11 +25,17 @@ use crate::check::{Check, Verdict, Violation};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-/// The stores of the nodes that run, by the nodes' names.
+/// The stores of the nodes that run, by the nodes' names, and the last layout of the default database.
 #[derive(Clone, Default)]
-pub(in super::super) struct Stores(Arc<Mutex<BTreeMap<String, Weak<RedbStore>>>>);
+pub(in super::super) struct Stores(
+    Arc<Mutex<BTreeMap<String, Weak<RedbStore>>>>,
+    Arc<std::sync::OnceLock<LayoutId>>,
+);
 
 impl Stores {
+    pub(in super::super) fn set_layout(&self, layout: LayoutId) {
+        self.1.get_or_init(|| layout);
+    }
     /// A node's store can be looked into as long as the node keeps what this returns.
     pub(in super::super) fn show(&self, node: String, store: &RedbStore) -> Arc<RedbStore> {
         let shown = Arc::new(store.clone());
@@ -85,12 +91,14 @@ async fn look(
     }
     for row in &client.refresh().await?.partitions {
         let group = PartitionId(row.partition).group();
+        let global = stores.1.get().copied().unwrap_or_default().group(group);
         for node in &row.nodes {
             let view = stores.of(node).ok_or_else(|| format!("{node} does not run"))?.view();
-            if applied(&view, group)?.is_none_or(|applied| applied.position.index.0 < marks[&row.partition]) {
+            if applied(&view, global)?.is_none_or(|applied| applied.position.index.0 < marks[&row.partition])
+            {
                 return Err(format!("the store of {node} is behind in {group}").into());
             }
-            let (mut records, mut holders) = left_of(&view, group)?;
+            let (mut records, mut holders) = left_of(&view, global)?;
             if let Some(unavailable) = unavailable {
                 let waits = |record: &Record| matches!(record, Record::Committed { others, .. } if others.contains(&unavailable));
                 records.retain(|(_, record)| group != unavailable && !waits(record));

@@ -5,12 +5,14 @@ use std::time::Duration;
 use kotoba_db_cluster::{
     client::{ReadFrom, Receipt, v1::value::Kind},
     error::{ClusterError, ErrorCode},
+    graph::Cid,
+    placement::{PartitionId, partition_of},
     raft::Index,
 };
 use madsim::time::sleep;
 
 use super::{
-    super::clients::now,
+    super::{clients::now, repartitioning, swarm::Feature},
     convert,
     journal::{Phase, Request},
     worker::{Turn, Worker},
@@ -40,7 +42,12 @@ pub(super) fn draw(worker: &Worker, turn: &mut Turn) -> Option<SingleWrite> {
     keep_causal(worker, &mut turn.generator.known);
     // Another client may revive its node at any time, so nobody could tell which life the relationship belongs to.
     let is_ambiguous = |write: &SingleWrite| matches!(write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id());
-    turn.generator.single_write(&own).filter(|write| !is_ambiguous(write))
+    // `written_partition` needs the start node.
+    let lacks_node = |write: &SingleWrite| {
+        worker.has(Feature::Repartitioning)
+            && matches!(write, SingleWrite::UpdateRelationship(..) | SingleWrite::DeleteRelationship(_))
+    };
+    turn.generator.single_write(&own).filter(|write| !is_ambiguous(write) && !lacks_node(write))
 }
 
 pub(super) async fn write(worker: &Worker, turn: &mut Turn) {
@@ -96,11 +103,12 @@ pub(super) async fn send(worker: &Worker, turn: &Turn, write: SingleWrite) -> Op
     tracing::debug!(target: "kotoba_sim", "{}..{} worker {}: operation {} {write:?}: {outcome:?}", turn.begun, now(), worker.number, turn.id);
     match (outcome.map_err(|error| error.code()), &write) {
         (Ok(receipt), _) => {
+            let partition = written_partition(worker, &write, &receipt);
             if let SingleWrite::CreateNode(node) = &write {
                 worker.publish(&Known { nodes: [(node.id(), receipt.cid)].into(), ..Known::default() });
             }
             worker.journal().count("single-writes-replayed");
-            worker.record(turn, Request::Single(write, Some((receipt.partition, Index(receipt.index)))));
+            worker.record(turn, Request::Single(write, Some((partition, Index(receipt.index)))));
         }
         // The end node is checked again after the write.
         (Err(ErrorCode::EndpointMissing), _) => worker.record(turn, Request::Single(write, None)),
@@ -124,6 +132,17 @@ pub(super) async fn send(worker: &Worker, turn: &Turn, write: SingleWrite) -> Op
         (Err(_), _) => {}
     }
     cid
+}
+
+/// The receipt of a retry after a switch has the new partition, with the log index in the old one.
+fn written_partition(worker: &Worker, write: &SingleWrite, receipt: &Receipt) -> PartitionId {
+    if !worker.has(Feature::Repartitioning) {
+        return receipt.partition;
+    }
+    let node =
+        if let SingleWrite::CreateRelationship(_, [start, _]) = write { &start.cid } else { &receipt.cid };
+    let node: Cid = node.parse().expect("the element id of a node is a CID");
+    partition_of(&node.to_bytes(), repartitioning::partitions_at(&worker.profile, Index(receipt.index)))
 }
 
 /// A single write is ordered only after what its own client has seen. This leaves out entities newer than that.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_db_cluster::{
+    placement::database::INDEX_GAP,
     probe::Event,
     query::Value,
     raft::{GroupId, Index},
@@ -76,6 +77,8 @@ impl Timestamps {
                 }
             }
             Event::Applied { group, index, entry, commit_ts } => {
+                // The layouts of a repartitioned database have disjoint log indexes.
+                let group = if index.0 < INDEX_GAP { group } else { group.local() };
                 self.entries.insert((group, index), commit_ts.0);
                 let Some(attempt) = self.proposed.remove(&xxh3_128(entry)) else { return };
                 self.decisions.insert((group, index));

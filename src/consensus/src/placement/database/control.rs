@@ -25,6 +25,9 @@ impl ControlState {
             LevelCommand::Reserve { up_to } => self.reserved = self.reserved.max(up_to),
             LevelCommand::Set(change) => self.registers.apply(change),
             LevelCommand::Anchor(anchor) => self.anchors.push(anchor),
+            // Only the first one counts: afterwards the oracle may have issued timestamps.
+            LevelCommand::Inherit(state) if self.reserved == 0 && state.anchors.is_valid() => *self = *state,
+            LevelCommand::Inherit(_) => {}
             _ => return false,
         }
         true

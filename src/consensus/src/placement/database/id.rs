@@ -1,7 +1,7 @@
-//! Database ids, and the Raft groups that belong to them.
+//! The ids of databases and layouts, and the Raft groups that belong to them.
 //!
 //! Within a database, groups have *local* ids: 0 is the control group, and `p + 1` is partition `p`. Log entries and rows hold only
-//! those. The map, the log and the store use *global* ids. For the default database both are equal.
+//! those. The map, the log and the store use *global* ids. In the first layout of the default database both are equal.
 
 use core::fmt;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::GroupId;
 
-/// Set in the global ids of all but the default database. The graph store uses the bit above it.
+/// Set in the global ids of all but the genesis layout. The graph store uses the bit above it.
 const MARK: u32 = 1 << 30;
 const LOCAL_BITS: u32 = 9;
 const _: () = assert!(DATABASE_PARTITIONS_MAX < 1 << LOCAL_BITS);
@@ -22,21 +22,41 @@ pub struct DatabaseId(pub u32);
 impl DatabaseId {
     /// `neo4j`, whose control group is the meta group.
     pub const DEFAULT: Self = Self(0);
-    pub(super) const MAX: Self = Self((MARK >> LOCAL_BITS) - 1);
 
-    /// The database of a global group id.
-    #[must_use]
-    pub const fn of(group: GroupId) -> Self {
-        if group.0 / MARK == 1 { Self((group.0 % MARK) >> LOCAL_BITS) } else { Self::DEFAULT }
-    }
-
-    #[must_use]
     pub const fn is_default(self) -> bool {
         self.0 == 0
     }
 
-    /// The global id of a local one. An id that is out of range names no group, so never another database's.
-    #[must_use]
+    /// Its first layout, whose id the control group keeps.
+    pub const fn home(self) -> LayoutId {
+        LayoutId(self.0)
+    }
+
+    /// The global id of the control group.
+    pub const fn control(self) -> GroupId {
+        self.home().group(GroupId::META)
+    }
+}
+
+/// A layout: one set of partitions of a database. Layouts and databases take their ids from one counter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LayoutId(pub u32);
+
+impl LayoutId {
+    /// The partitions that the cluster was founded with.
+    pub const GENESIS: Self = Self(0);
+    pub(super) const MAX: Self = Self((MARK >> LOCAL_BITS) - 1);
+
+    /// The layout of a global group id.
+    pub const fn of(group: GroupId) -> Self {
+        if group.0 / MARK == 1 { Self((group.0 % MARK) >> LOCAL_BITS) } else { Self::GENESIS }
+    }
+
+    pub const fn is_genesis(self) -> bool {
+        self.0 == 0
+    }
+
+    /// The global id of a partition's local one. An id that is out of range names no group, so never another database's.
     pub const fn group(self, local: GroupId) -> GroupId {
         match self.0 {
             0 if local.0 < MARK => local,
@@ -45,15 +65,9 @@ impl DatabaseId {
         }
     }
 
-    /// The global id of the control group.
-    #[must_use]
-    pub const fn control(self) -> GroupId {
-        self.group(GroupId::META)
-    }
-
-    /// The global ids of the control group and the partitions.
+    /// The global ids of the partitions.
     pub fn groups(self, partitions: u32) -> impl Iterator<Item = GroupId> {
-        (0..=partitions).map(move |local| self.group(GroupId(local)))
+        (1..=partitions).map(move |local| self.group(GroupId(local)))
     }
 }
 
@@ -68,7 +82,7 @@ impl GroupId {
     #[doc(hidden)]
     #[must_use]
     pub const fn local(self) -> Self {
-        if DatabaseId::of(self).is_default() { self } else { Self(self.0 % (1 << LOCAL_BITS)) }
+        if LayoutId::of(self).is_genesis() { self } else { Self(self.0 % (1 << LOCAL_BITS)) }
     }
 
     /// Whether this is the meta group or another control group, and so no partition.
@@ -84,6 +98,14 @@ impl GroupId {
 pub struct SealEpoch(pub u64);
 
 impl SealEpoch {
+    /// That of a partition which is being loaded.
+    pub const LOADING: Self = Self(1);
+
+    #[must_use]
+    pub const fn next(self, is_sealed: bool) -> Self {
+        Self(self.0.wrapping_add(if self.is_sealed() == is_sealed { 2 } else { 1 }))
+    }
+
     #[must_use]
     pub const fn is_sealed(self) -> bool {
         self.0 % 2 == 1

@@ -2,19 +2,25 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `id` | database ids, and the Raft groups that belong to them |
-//! | `directory` | the meta group's list of databases, and their life cycle |
+//! | `id` | the ids of databases and layouts, and the Raft groups that belong to them |
+//! | `directory` | the meta group's list of databases |
+//! | `command` | what changes that list |
+//! | `lifecycle` | its transitions, and the next step of each job |
 //! | `control` | the state machine of a database's control group |
 
+mod command;
 mod control;
 mod directory;
 mod id;
+mod lifecycle;
 #[cfg(test)]
 mod tests;
 
+pub use command::{DatabaseCommand, DatabaseRefusal, DirectoryChange, NewLayout, check_name};
 pub use control::ControlState;
 pub use directory::{
-    DEFAULT_NAME, Database, DatabaseCommand, DatabaseRefusal, DatabaseStatus, Directory, DirectoryChange,
-    JobStep, SYSTEM_NAME, check_name,
+    Checkpoint, CopyJob, CopySource, DEFAULT_NAME, Database, DatabaseOptions, DatabaseStatus, Directory,
+    INDEX_GAP, Layout, SYSTEM_NAME,
 };
-pub use id::{DatabaseId, SealEpoch};
+pub use id::{DatabaseId, LayoutId, SealEpoch};
+pub use lifecycle::JobStep;

@@ -39,7 +39,15 @@ impl Cluster {
     fn creation(&self, name: &str, partitions: u32) -> DatabaseCommand {
         DatabaseCommand::Create {
             name: name.into(),
+            layout: self.layout(partitions, None),
+            options: DatabaseOptions::default(),
+        }
+    }
+
+    fn layout(&self, partitions: u32, source: Option<CopySource>) -> NewLayout {
+        NewLayout {
             voters: self.plan().place_database(partitions, |_| true),
+            source: source.map(|source| (source, 9)),
         }
     }
 
@@ -78,10 +86,11 @@ impl Cluster {
 
     /// The fewest and the most replicas of a node, and the same of leaderships.
     fn shares(&self) -> [(usize, usize); 2] {
-        let leaders = preferred_leaders(&self.0.state().map, |_| true, FeatureLevel::CURRENT);
+        let leaders =
+            preferred_leaders(&self.0.state().map, &self.0.directory(), |_| true, FeatureLevel::CURRENT);
         let mut counts = BTreeMap::from_iter(self.0.state().voting().map(|(peer, _)| (peer, [0, 0])));
         for (id, _) in self.0.directory().iter() {
-            let partition = id.group(GroupId(1));
+            let partition = id.home().group(GroupId(1));
             assert_eq!(
                 (self.voters(id.control()), leaders[&id.control()]),
                 (self.voters(partition), leaders[&partition])
@@ -116,7 +125,51 @@ fn a_name_is_free_only_after_the_seal_and_an_id_never() {
     assert!(!cluster.change(DatabaseCommand::Undrop(id)));
     assert!(cluster.change(DatabaseCommand::Purge(id, SealEpoch(3))));
     assert_eq!(cluster.0.directory().named("acme"), Some(DatabaseId(2)));
-    assert!(cluster.0.directory().purged_groups().eq(id.groups(3)));
+    assert!(id.home().groups(3).chain([id.control()]).all(|group| cluster.0.directory().has_ended(group)));
+}
+
+#[test]
+fn a_resumed_database_is_not_switched_by_its_former_coordinator() {
+    use DatabaseCommand::{Finish, Pause, Repartition, Resume, Switch};
+    let (mut cluster, id, target) = (Cluster::new(3), DatabaseId::DEFAULT, LayoutId(1));
+    let repartition = Repartition(id, cluster.layout(5, Some(CopySource::Own(LayoutId::GENESIS))));
+    let switch = |epoch| Switch { target, epoch: SealEpoch(epoch), kept_until: 100, inheritance: None };
+    assert!(cluster.change(repartition.clone()) && !cluster.change(repartition.clone()));
+    assert!(!cluster.change(switch(0)), "it is not paused");
+    assert!(cluster.change(Pause(target, SealEpoch(0))));
+    for command in [Resume(id, SealEpoch(1)), Finish(id, SealEpoch(2)), Pause(target, SealEpoch(2))] {
+        assert!(cluster.change(command) && !cluster.change(switch(1)));
+    }
+    assert!(cluster.change(switch(3)) && !cluster.change(Resume(id, SealEpoch(3))));
+    assert_eq!(cluster.0.directory().next_step(id, 0), Some(JobStep::Seal(target, SealEpoch(4))));
+    assert!(cluster.change(Finish(id, SealEpoch(4))) && !cluster.change(repartition));
+    assert_eq!(cluster.0.directory().next_step(id, 99), None);
+    let Some(JobStep::Propose(delete)) = cluster.0.directory().next_step(id, 100) else {
+        panic!("it has expired")
+    };
+    assert!(cluster.change(delete));
+    cluster.rest();
+    assert!(cluster.0.state().map.partitions().map(|group| group.group).eq(target.groups(5)));
+}
+
+#[test]
+fn a_branch_fails_with_its_source_and_a_drop_leaves_nothing() {
+    let (mut cluster, source, branch) = (Cluster::new(3), DatabaseId(1), DatabaseId(2));
+    assert!(cluster.create("acme", 1));
+    let layout =
+        cluster.layout(2, Some(CopySource::Branch { layout: source.home(), below: 5, is_past: false }));
+    assert!(cluster.change(DatabaseCommand::Create {
+        name: "trial".into(),
+        layout,
+        options: DatabaseOptions::default()
+    }));
+    assert!(!cluster.0.directory().is_open(branch));
+    assert!(cluster.change(DatabaseCommand::Drop { id: source, kept_until: 0 }));
+    assert!(cluster.change(DatabaseCommand::Purge(source, SealEpoch(1))));
+    assert_eq!(cluster.0.directory().get(branch).unwrap().status, DatabaseStatus::Failed);
+    cluster.rest();
+    assert!(cluster.change(DatabaseCommand::Drop { id: branch, kept_until: 100 }));
+    assert!(cluster.0.state().map.database_groups().is_empty());
 }
 
 #[test]
@@ -130,10 +183,10 @@ fn names_follow_the_rules_of_neo4j() {
 #[test]
 fn a_database_reaches_no_group_of_another() {
     for (id, local) in [(0, DatabaseId(5).control().0), (4, 512), (4, u32::MAX)] {
-        assert!(DatabaseId::of(DatabaseId(id).group(GroupId(local))).is_default());
+        assert!(LayoutId::of(LayoutId(id).group(GroupId(local))).is_genesis());
     }
-    let group = DatabaseId::MAX.group(GroupId(256));
-    assert_eq!((DatabaseId::of(group), group.local()), (DatabaseId::MAX, GroupId(256)));
+    let group = LayoutId::MAX.group(GroupId(256));
+    assert_eq!((LayoutId::of(group), group.local()), (LayoutId::MAX, GroupId(256)));
 }
 
 #[test]
@@ -156,6 +209,10 @@ fn databases_and_their_leaders_are_spread_evenly_also_after_growth() {
         assert_eq!(large.step(|_| true), 0, "a new database moves nothing");
     }
     assert_eq!(large.shares(), [(12, 12), (4, 4)]);
+    assert!(
+        (4..=36)
+            .all(|id| large.voters(DatabaseId(id).control()) == large.voters(DatabaseId(id - 3).control()))
+    );
     (4..=9).for_each(|node| {
         _ = grown.0.apply(&LevelCommand::Admit { level: FeatureLevel::CURRENT, command: add(node) }.encode());
     });

@@ -3,10 +3,14 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use kotoba_base::InsertAll;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Plan;
 use crate::{
-    placement::{GroupDescriptor, database::DatabaseId},
+    placement::{
+        GroupDescriptor,
+        database::{Directory, LayoutId},
+    },
     raft::{GroupId, PeerId},
 };
 
@@ -26,9 +30,10 @@ impl Loads {
         }
     }
 
+    /// Ties are broken by id, so the same nodes meet again (copysets): each has few peers, and its messages to them form larger batches.
     fn lightest_first(&self) -> Vec<PeerId> {
         let mut peers = Vec::from_iter(self.0.keys().copied());
-        peers.sort_by_key(|peer| self.0[peer]);
+        peers.sort_by_key(|peer| self.0[peer].0);
         peers
     }
 }
@@ -54,7 +59,7 @@ impl Plan<'_> {
     }
 
     /// Partitions keep their voters as far as they can. A control group follows its first partition.
-    pub(super) fn database_targets(&self) -> BTreeMap<GroupId, Vec<PeerId>> {
+    pub(super) fn database_targets(&self, directory: &Directory) -> BTreeMap<GroupId, Vec<PeerId>> {
         let (mut loads, mut targets) = (self.loads(), BTreeMap::new());
         for group in self.database_partitions() {
             let current = voters(group);
@@ -66,17 +71,37 @@ impl Plan<'_> {
             }
             loads.remove(&current);
             loads.add(&target);
-            if group.group.local() == GroupId(1) {
-                let control = DatabaseId::of(group.group).control();
-                let own = self.state.map.group(control).map(voters).unwrap_or_default();
-                targets.insert(
-                    control,
-                    self.choose(control, &[current, own, target.clone(), loads.lightest_first()].concat()),
-                );
-            }
             targets.insert(group.group, target);
         }
+        for control in self.state.map.database_groups().iter().filter(|group| group.group.is_control()) {
+            let first = directory.first_partition(control.group);
+            let (current, target) = (self.state.map.group(first).map(voters), targets.get(&first).cloned());
+            let candidates = [
+                current.unwrap_or_default(),
+                voters(control),
+                target.unwrap_or_default(),
+                loads.lightest_first(),
+            ];
+            targets.insert(control.group, self.choose(control.group, &candidates.concat()));
+        }
         targets
+    }
+
+    /// Read replicas go to the nodes that only learn, and then to others. Rendezvous hashing keeps a database's together and in place.
+    pub(super) fn secondary_targets(&self, directory: &Directory) -> BTreeMap<GroupId, Vec<PeerId>> {
+        let target = |group: &GroupDescriptor| {
+            let id = directory.owner(LayoutId::of(group.group));
+            let (count, voters) = (directory.get(id)?.options.secondaries?, self.target(group.group).voters);
+            let others = self.learners.iter().chain(self.peers.values()).copied();
+            let mut others =
+                Vec::from_iter(others.filter(|peer| !voters.contains(peer) && !self.absent.contains(peer)));
+            let rank =
+                |peer: &PeerId| xxh3_64_with_seed(self.state.members[peer].node.0.as_bytes(), id.0.into());
+            others.sort_by_key(|peer| (!self.learners.contains(peer), rank(peer)));
+            others.truncate(count as usize);
+            Some((group.group, others))
+        };
+        self.state.map.partitions().filter_map(target).insert_all()
     }
 
     fn database_partitions(&self) -> impl Iterator<Item = &GroupDescriptor> {

@@ -5,8 +5,11 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     placement::{
-        MetaOutcome, NodeId, genesis::tests::members, meta::tests::add, meta::tests::assign,
-        next_step_by_map, step::tests::take,
+        MetaOutcome, NodeId,
+        genesis::tests::members,
+        meta::tests::{add, assign},
+        next_step_by_map,
+        step::tests::take,
     },
     raft::{Configuration, ReplicaId},
 };
@@ -215,7 +218,8 @@ fn assert_even(shares: &[usize]) {
 }
 
 fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<usize> {
-    let mut leaders = balance::preferred_leaders(&cluster.state.map, is_willing, cluster.level);
+    let mut leaders =
+        balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing, cluster.level);
     leaders.remove(&GroupId::META);
     assert!(
         leaders
@@ -233,7 +237,12 @@ fn leaderships(cluster: &Cluster, is_willing: impl Fn(PeerId) -> bool) -> Vec<us
 fn a_lone_partition_and_the_meta_group_prefer_one_willing_leader() {
     for (nodes, unwilling) in (3..=7).flat_map(|nodes| (0..=3).map(move |peer| (nodes, PeerId(peer)))) {
         let map = Cluster::new(nodes, 1, 3).state.map;
-        let leaders = balance::preferred_leaders(&map, |peer| peer != unwilling, FeatureLevel::CURRENT);
+        let leaders = balance::preferred_leaders(
+            &map,
+            &Directory::default(),
+            |peer| peer != unwilling,
+            FeatureLevel::CURRENT,
+        );
         let leader = leaders[&GroupId::META];
         assert!(leader != unwilling && leaders[&GroupId(1)] == leader, "{nodes} nodes: {leaders:?}");
         assert!(map.groups.iter().all(|group| group.replica_at(leader).is_some()));
@@ -251,7 +260,8 @@ fn the_oracle_leads_no_partition_among_eight_willing_nodes() {
         cluster.level = level;
         let is_willing = |peer: PeerId| peer.0 <= willing;
         let mut shares = leaderships(&cluster, is_willing);
-        let oracle = balance::preferred_leaders(&cluster.state.map, is_willing, level)[&GroupId::META];
+        let oracle = balance::preferred_leaders(&cluster.state.map, &Directory::default(), is_willing, level)
+            [&GroupId::META];
         assert_eq!(shares[oracle.0 as usize - 1] == 0, leading < willing, "{shares:?}");
         shares.retain(|share| *share > 0);
         assert_eq!(shares.len(), leading as usize);

@@ -42,7 +42,7 @@ impl Plan {
         for (planned, source) in self.partitions.iter().zip(sources) {
             let partition = PartitionId(planned.partition);
             let (file, store) =
-                save(survivors.1, partition, Some(source), &workbench.store, unfinished.path())?;
+                save(survivors.layout(), partition, Some(source), &workbench.store, unfinished.path())?;
             below = below.min(complete_below(store, survivors.group(partition))?);
             saved.push(file);
             progress();

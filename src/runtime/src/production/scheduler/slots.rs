@@ -1,6 +1,6 @@
 //! CPU slots: bound how many long computations run at once.
 //!
-//! Waiters are served by virtual deadline: arrival time plus the CPU time already used. A statement of 20 ms overtakes endless
+//! Tenants take turns. The waiters of one are served by virtual deadline: arrival time plus the CPU time already used. A statement of 20 ms overtakes endless
 //! ones, which take turns among themselves and never starve.
 
 use std::{
@@ -28,9 +28,20 @@ pub(super) struct Slots {
 #[derive(Debug, Default)]
 struct Queue {
     next_ticket: u64,
-    /// When each holder got its slot, by ticket.
-    holders: BTreeMap<u64, Instant>,
-    waiters: BTreeMap<(Instant, u64), Thread>,
+    /// When each holder got its slot, and its tenant, by ticket.
+    holders: BTreeMap<u64, (Instant, u32)>,
+    waiters: BTreeMap<(Instant, u64), (Thread, u32)>,
+    /// When each tenant last got a slot, since the last time that all were free.
+    served: BTreeMap<u32, Instant>,
+}
+
+impl Queue {
+    /// The first waiter of the tenant that has the fewest slots, and has waited longest for one.
+    fn next(&self) -> Option<(&(Instant, u64), &Thread)> {
+        let held = |tenant: &u32| self.holders.values().filter(|(_, holder)| holder == tenant).count();
+        let next = self.waiters.iter().min_by_key(|(_, (_, tenant))| (held(tenant), self.served.get(tenant)));
+        next.map(|(key, (thread, _))| (key, thread))
+    }
 }
 
 /// The right to compute, until dropped.
@@ -47,7 +58,12 @@ impl Slots {
     }
 
     /// Blocks until it is the caller's turn. `None`: `gives_up` said so first.
-    pub(super) fn acquire(self: &Arc<Self>, used: Duration, gives_up: &dyn Fn() -> bool) -> Option<Slot> {
+    pub(super) fn acquire(
+        self: &Arc<Self>,
+        tenant: u32,
+        used: Duration,
+        gives_up: &dyn Fn() -> bool,
+    ) -> Option<Slot> {
         // The planner goes on after a failed checkpoint, and must not wait at each further one.
         if gives_up() {
             return None;
@@ -56,12 +72,13 @@ impl Slots {
         let ticket = queue.next_ticket;
         queue.next_ticket += 1;
         let key = (Instant::now() + used.min(PENALTY_MAX), ticket);
-        queue.waiters.insert(key, thread::current());
+        queue.waiters.insert(key, (thread::current(), tenant));
         let slot = loop {
             let now = Instant::now();
-            queue.holders.retain(|_, since| now - *since < LEASE);
-            if queue.holders.len() < self.count && queue.waiters.keys().next() == Some(&key) {
-                queue.holders.insert(ticket, now);
+            queue.holders.retain(|_, (since, _)| now - *since < LEASE);
+            if queue.holders.len() < self.count && queue.next().is_some_and(|(next, _)| *next == key) {
+                queue.holders.insert(ticket, (now, tenant));
+                queue.served.insert(tenant, now);
                 break Some(Slot { slots: Arc::clone(self), ticket, since: now });
             }
             drop(queue);
@@ -78,7 +95,9 @@ impl Slots {
     }
 
     fn wake_next(&self, queue: &Queue) {
-        if let Some(next) = queue.waiters.values().next().filter(|_| queue.holders.len() < self.count) {
+        if queue.holders.len() < self.count
+            && let Some((_, next)) = queue.next()
+        {
             next.unpark();
         }
     }
@@ -92,6 +111,27 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut queue = self.slots.lock();
         queue.holders.remove(&self.ticket);
+        if queue.holders.is_empty() && queue.waiters.is_empty() {
+            queue.served.clear();
+        }
         self.slots.wake_next(&queue);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_overtakes_the_backlog_of_another() {
+        let (mut queue, now) = (Queue::default(), Instant::now());
+        queue.waiters.extend(
+            (0..).zip([7, 7, 7, 8]).map(|(ticket, tenant)| ((now, ticket), (thread::current(), tenant))),
+        );
+        assert_eq!(queue.next().unwrap().0.1, 0);
+        queue.served.insert(7, now);
+        assert_eq!(queue.next().unwrap().0.1, 3);
+        queue.holders.insert(9, (now, 8));
+        assert_eq!(queue.next().unwrap().0.1, 0);
     }
 }

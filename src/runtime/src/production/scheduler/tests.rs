@@ -5,7 +5,7 @@ use crate::{Interrupt, Step};
 
 fn spin() -> Interrupt {
     loop {
-        if let Err(interrupt) = checkpoint(Step::Short, &|| false) {
+        if let Err(interrupt) = checkpoint(Step::Short, 0, &|| false) {
             return interrupt;
         }
     }
@@ -40,7 +40,7 @@ fn endless_polls_leave_the_runtime_free_are_bounded_and_can_be_cancelled() {
 
             let yielding = async {
                 for _ in 0..5000 {
-                    checkpoint(Step::Short, &|| false)?;
+                    checkpoint(Step::Short, 0, &|| false)?;
                     yield_now().await;
                 }
                 Ok::<_, Interrupt>(())
@@ -70,5 +70,5 @@ async fn an_attempt_tells_an_overrun_from_other_errors() {
 
 #[test]
 fn a_job_that_has_given_up_does_not_queue_for_a_slot() {
-    assert!(Slots::new(1).acquire(Duration::ZERO, &|| true).is_none());
+    assert!(Slots::new(1).acquire(0, Duration::ZERO, &|| true).is_none());
 }

@@ -49,8 +49,8 @@ pub(super) struct Turn {
 
 /// Lets the scheduler move, pause or stop the job on this thread. Outside a job it does nothing. It may block, until `gives_up`
 /// says otherwise, so the caller must hold no lock.
-pub fn checkpoint(step: Step, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
-    CURRENT.with_borrow_mut(|turn| turn.as_mut().map_or(Ok(()), |turn| turn.check(step, gives_up)))
+pub fn checkpoint(step: Step, tenant: u32, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
+    CURRENT.with_borrow_mut(|turn| turn.as_mut().map_or(Ok(()), |turn| turn.check(step, tenant, gives_up)))
 }
 
 /// Whether the caller is a job that has its thread to itself.
@@ -106,7 +106,7 @@ impl Turn {
         polled
     }
 
-    fn check(&mut self, step: Step, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
+    fn check(&mut self, step: Step, tenant: u32, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
         let now = Instant::now();
         let running = now - self.resumed;
         let is_short = step != Step::Long && self.used + running < INLINE_MAX;
@@ -133,7 +133,7 @@ impl Turn {
         }
         if !is_short && self.slot.as_ref().is_none_or(|slot| now - slot.since >= SLICE) {
             (self.used, self.slot) = (self.used + running, None);
-            self.slot = job.scheduler.slots.acquire(self.used, &|| job.is_cancelled() || gives_up());
+            self.slot = job.scheduler.slots.acquire(tenant, self.used, &|| job.is_cancelled() || gives_up());
             self.resumed = Instant::now();
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 
 use futures_util::future::{BoxFuture, Either};
-use kotoba_consensus::placement::Incarnation;
+use kotoba_consensus::placement::{Incarnation, database::LayoutId};
 use kotoba_node::users::Login;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -36,12 +36,14 @@ impl Services {
             .into()
     }
 
-    /// Whether an anonymous call is let in, whatever its method.
+    /// Whether an anonymous call is let in at once, whatever its method.
     fn is_open_to_all(&self) -> bool {
         let access = &self.0.access;
         !access.without_passwords
             && access.cluster_secret.is_none()
-            && self.0.serving.get().is_some_and(|serving| !serving.users.exist())
+            && self.0.serving.get().is_some_and(|serving| {
+                !serving.users.exist() && serving.transactions.current().layout().is_serving()
+            })
     }
 
     /// Also gives the call the services of the database that it names.
@@ -71,18 +73,17 @@ impl Services {
             return Err(ClusterError::new(ErrorCode::Unavailable, what));
         }
         let services = match databases::named_in(&call.headers)? {
-            Some(DatabaseRef::Id(id)) if claims_membership => Some(self.of_database(id)?),
+            Some(DatabaseRef::Id(id)) if claims_membership => self.of_layout(LayoutId(id.0))?,
+            None if claims_membership => self.clone(),
             Some(named) => {
                 users.authorize(&login, None, "the call")?;
-                Some(self.open_database(&named, &login).await?)
+                self.open_database(&named, &login).await?
             }
-            None => None,
+            None => self.unpaused().await?,
         };
-        let users = &services.as_ref().unwrap_or(self).serving()?.users;
+        let users = &services.serving()?.users;
         users.authorize(&login, needed, path.rsplit('/').next().unwrap_or(path))?;
-        if let Some(services) = services {
-            call.extensions.insert(services);
-        }
+        call.extensions.insert(services);
         Ok(Permit { login, needed })
     }
 

@@ -50,9 +50,11 @@ fn classify(path: &str) -> Option<Requirement> {
             | "BackupPartition",
         )
         | ("TransactionService", "BeginBackup")
+        | ("CopyService", "BeginLoad" | "WriteLoad" | "FinishLoad")
         | ("UserService", "ListUsers") => User(Some(Admin)),
         ("ClusterService", "RequestVote" | "AppendEntries" | "Heartbeat")
         | ("TransactionService", "Draw" | "SetRegister" | "Look")
+        | ("CopyService", "FetchState")
         | ("ReadService", "Confirm" | "Lookup")
         | ("ReplicationService", "GetLag" | "MarkAbsent") => Member,
         ("PeerService", "Handshake" | "PeerStream" | "SnapshotStream") | ("RelayService", "Tunnel") => Peer,

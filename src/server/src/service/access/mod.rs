@@ -9,7 +9,7 @@ mod methods;
 use std::{net::SocketAddr, task::Poll, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
-use kotoba_node::users::Login;
+use kotoba_node::{handle::layout::Stage, users::Login};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -114,6 +114,20 @@ impl Services {
     pub(super) fn while_permitted<T: Send + 'static>(
         &self,
         permit: Permit,
+        answers: Answers<T>,
+    ) -> Answers<T> {
+        self.supervise(permit, false, answers)
+    }
+
+    /// The same for a stream that cannot move to another layout.
+    pub(super) fn while_current<T: Send + 'static>(&self, permit: Permit, answers: Answers<T>) -> Answers<T> {
+        self.supervise(permit, true, answers)
+    }
+
+    fn supervise<T: Send + 'static>(
+        &self,
+        permit: Permit,
+        needs_layout: bool,
         mut answers: Answers<T>,
     ) -> Answers<T> {
         let (services, Permit { login, needed }) = (self.clone(), permit);
@@ -123,6 +137,7 @@ impl Services {
                 biased;
                 () = serving.users.expiry(&login, needed) => "the users have changed: connect again",
                 () = serving.transactions.database().closed() => "the database was dropped",
+                () = serving.transactions.layout().until(|stage| stage >= Stage::Retired), if needs_layout => "the database was repartitioned",
             }
         }));
         Box::pin(stream::poll_fn(move |context| {

@@ -41,6 +41,7 @@ impl Services {
         request: Request<v1::BackupPartitionRequest>,
     ) -> Result<Answers<v1::BackupPart>, ClusterError> {
         let router = &self.serving()?.router;
+        self.check_partition_count(request.metadata())?;
         let partition = router.checked_partition(request.get_ref().partition)?;
         let stated = backup::stated_level(&request)?;
         if partition.0 == 0
@@ -62,6 +63,9 @@ impl Services {
         let read = router.handle.read(partition.group(), ReadMode::Index, ReadUntil::Applied);
         read.await.map_err(|error| of_request(error, partition))?;
 
+        if router.handle.is_sealed(partition.group(), None) {
+            return Err(ClusterError::Unavailable("the database is being repartitioned or dropped".into()));
+        }
         let (database, began) = (&router.handle.database, Instant::now());
         let latest = router.reads.clock(partition)?.max(database.known());
         let negotiation = connection_state(request.extensions());
@@ -88,7 +92,7 @@ impl Services {
 }
 
 /// Reads the first frame before it answers: released clients show an error's code only if it precedes the stream.
-async fn parts(frames: Frames) -> Result<Answers<v1::BackupPart>, ClusterError> {
+pub(super) async fn parts(frames: Frames) -> Result<Answers<v1::BackupPart>, ClusterError> {
     let next = |mut frames: Frames| remote::blocking(move || Ok((frames.next().transpose()?, frames)));
     let (first, rest) = next(frames).await?;
     let frames: Frames = Box::new(first.map(Ok).into_iter().chain(rest));

@@ -308,7 +308,7 @@ async fn open(
     login: &Login,
 ) -> Result<Arc<TransactionManager>, Failure> {
     match named {
-        None | Some("" | DEFAULT_NAME) => Ok(Arc::clone(&serving.transactions)),
+        None | Some("" | DEFAULT_NAME) => Ok(serving.transactions.current()),
         Some(name) => serving.databases.open(&DatabaseRef::name(name), login).await.map_err(failure),
     }
 }

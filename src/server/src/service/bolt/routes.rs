@@ -96,7 +96,7 @@ pub(super) fn table(
     };
     let (servers, sickness) = (servers(services, serving), own_sickness(serving));
     let mut roles = Roles::of(&servers, sickness, level, zone);
-    if !database.handle.database.id.is_default() {
+    if !database.handle.layout.id.is_genesis() {
         roles.narrow_to(database);
     }
     let Roles { routers, readers, writers } = roles;

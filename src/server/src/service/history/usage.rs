@@ -54,7 +54,7 @@ async fn scan(router: &Router) -> Option<Usage> {
     let (routing, mut total, began) = (&router.routing, Usage::default(), Instant::now());
     let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
     for partition in partitions.filter(|partition| routing.is_here(partition.group())) {
-        let mut scan = UsageScan::new(router.handle.database.id.group(partition.group()));
+        let mut scan = UsageScan::new(router.handle.layout.group(partition.group()));
         let usage = loop {
             let (reads, step) = (Arc::clone(&router.reads), Instant::now());
             let usage;

@@ -91,7 +91,7 @@ impl Http {
     async fn probe_weak_reads(&self, options: &QueryOptions) -> Response<String> {
         let is_running = !matches!(self.health.condition(), Condition::Stuck | Condition::Stopping);
         match self.services.serving() {
-            Ok(serving) if is_running && serving.transactions.serves(options).await => {
+            Ok(serving) if is_running && serving.transactions.current().serves(options).await => {
                 line(StatusCode::OK, "ok")
             }
             Ok(_) if is_running => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use kotoba_base::limits::ANSWER_BYTES_MAX;
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_consensus::placement::database::LayoutId;
 use kotoba_db_cluster_proto::v1::{self, transact_request::What as Asked, transact_response::What as Answer};
 use kotoba_isolation::{errors::failure, memory::LARGE_ENCODED_BYTES};
 use kotoba_node::handle::{
@@ -95,7 +95,7 @@ impl Services {
             waiting.poll_recv(context)
         });
         // A drop ends only the transaction: the statement may be the one that drops the database.
-        Ok(self.of_database(DatabaseId::DEFAULT)?.while_permitted(permit, Box::pin(answers)))
+        Ok(self.of_layout(LayoutId::GENESIS)?.while_permitted(permit, Box::pin(answers)))
     }
 }
 

@@ -174,6 +174,16 @@ fn a_damaged_entry_is_named_and_its_group_alone_suffers() {
     assert!(matches!(index.entries(GroupId(1), Index(4), Index(7), u64::MAX), Err(GatherError::OnDisk(_))));
 }
 
+/// The map may name a replica that has not written yet.
+#[test]
+fn a_damaged_entry_says_nothing_of_an_expected_group() {
+    let ((mut disk, _), name) = (closed(), segment_name(SegmentNumber(1)));
+    let at = find(&disk, &name, "group 1 entry 8 term 2");
+    disk.flip_bit(&name, at, 1);
+    let (_, recovery) = WalWriter::open_with(disk, options(), &[GroupId(99)].into()).unwrap();
+    assert_eq!((recovery.damage.len(), recovery.groups.contains_key(&GroupId(99))), (1, false));
+}
+
 #[test]
 fn damage_outlives_segments_and_restarts_until_the_group_is_removed() {
     let (mut disk, model) = closed();

@@ -56,7 +56,12 @@ pub(super) async fn take_among_faults(worker: Worker) -> Option<PathBuf> {
 
 /// The steps of the `backup` command.
 async fn take(worker: &Worker, directory: &Path) -> Result<(), Failure> {
-    let client = &worker.client;
+    // A client keeps the first partition count that it has seen.
+    let client = &if worker.has(Feature::Repartitioning) {
+        worker.client.database("neo4j").await?
+    } else {
+        worker.client.clone()
+    };
     let (begun, mut saved) = (client.begin_backup(FeatureLevel::CURRENT).await?, Vec::new());
     fs::create_dir_all(directory)?;
     let cluster = client.refresh().await?;

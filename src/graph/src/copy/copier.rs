@@ -1,0 +1,216 @@
+//! The coordinator of a branch or a repartitioning, without I/O.
+//!
+//! Its owner completes each step before it asks for the next, and may repeat one. Several copiers may work on one copy, and a new one
+//! begins at any checkpoint of another.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use kotoba_consensus::placement::{
+    PartitionId,
+    database::{Checkpoint, CopyJob, CopySource, LayoutId, SealEpoch},
+};
+use kotoba_txn::{Holder, Timestamp};
+
+use super::{Entries, Page, PageReply, PageRequest, Pass, Record};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Have all sources commit [`CopyEntry::Pin`](super::CopyEntry::Pin) with a fresh timestamp.
+    Pin,
+    /// Read pages, and call [`Copier::on_pages`]. Those of [`Pass::Loaded`] are the targets'.
+    Read(Vec<(PartitionId, PageRequest)>),
+    /// Have the targets commit these entries.
+    Write(Vec<(PartitionId, Vec<Bytes>)>),
+    /// The directory may record this progress.
+    Checkpoint(Checkpoint),
+    /// Give the source's transactions time to end.
+    Wait,
+    /// Abort these transactions unless they have committed, and resolve their intents.
+    Resolve(Vec<(PartitionId, Holder)>),
+    /// Pause the database in the directory, seal all sources, and call [`Copier::on_sealed`].
+    Seal,
+    /// The copy is complete, if the database still has this epoch. Like the following steps it is the last one.
+    Switch(SealEpoch),
+    Restart,
+    Cancel(&'static str),
+    /// Another coordinator has overtaken this one.
+    Yield,
+}
+
+#[derive(Debug)]
+pub struct Copier {
+    source: CopySource,
+    target: LayoutId,
+    sources: u32,
+    targets: u32,
+    checkpoint: Checkpoint,
+    /// The next request of each partition that is being read.
+    requests: Vec<(PartitionId, PageRequest)>,
+    /// The digests of the sources, less those of the targets.
+    balance: u128,
+    steps: VecDeque<Step>,
+}
+
+impl Copier {
+    /// For a copy between so many partitions.
+    pub fn new(CopyJob { source, target, checkpoint }: CopyJob, sources: u32, targets: u32) -> Self {
+        let mut copier = Self {
+            source,
+            target,
+            sources,
+            targets,
+            checkpoint,
+            requests: Vec::new(),
+            balance: 0,
+            steps: [Step::Pin].into(),
+        };
+        copier.continue_bulk();
+        copier
+    }
+
+    pub fn next_step(&mut self) -> Step {
+        self.steps.pop_front().unwrap_or_else(|| Step::Read(self.requests.clone()))
+    }
+
+    pub fn on_sealed(&mut self, epoch: SealEpoch) {
+        self.requests.iter_mut().for_each(|(_, request)| request.sealed = Some(epoch));
+    }
+
+    /// Takes the replies in the order of their requests.
+    pub fn on_pages(&mut self, replies: Vec<PageReply>) {
+        let (mut pages, mut locks) = (Vec::new(), Vec::new());
+        for ((partition, request), reply) in self.requests.iter().zip(replies) {
+            match reply {
+                PageReply::Page(page) => pages.push(page),
+                PageReply::Locked(holders) if request.sealed.is_some() => {
+                    locks.extend(holders.into_iter().map(|holder| (*partition, holder)));
+                }
+                PageReply::Locked(_) => return self.steps.extend([Step::Wait, Step::Pin]),
+                PageReply::Expired if matches!(self.source, CopySource::Branch { is_past: true, .. }) => {
+                    return self.steps.push_back(Step::Cancel("its source no longer retains that time"));
+                }
+                PageReply::Unpinned | PageReply::Expired => return self.steps.push_back(Step::Restart),
+                PageReply::Outdated => return self.steps.push_back(Step::Yield),
+            }
+        }
+        if pages.len() == self.requests.len() {
+            self.take(pages);
+        } else {
+            self.steps.push_back(Step::Resolve(locks));
+        }
+    }
+
+    fn take(&mut self, pages: Vec<Page>) {
+        let (mut entries, mut has_more) = (Entries::new(self.sources, self.targets), false);
+        for ((partition, request), page) in self.requests.iter_mut().zip(pages) {
+            self.checkpoint.versions +=
+                page.records.iter().filter(|record| matches!(record, Record::Version { .. })).count() as u64;
+            page.records.into_iter().for_each(|record| entries.add(*partition, record));
+            self.balance = self.balance.wrapping_add(if request.pass == Pass::Loaded {
+                page.sum.wrapping_neg()
+            } else {
+                page.sum
+            });
+            request.after = page.after;
+            has_more |= page.has_more;
+        }
+        self.steps.push_back(Step::Write(entries.encode()));
+        let PageRequest { pass, sealed, after, .. } = self.requests[0].1.clone();
+        match (pass, sealed) {
+            (Pass::Snapshot(_) | Pass::Pinned, _) => {
+                self.checkpoint.after = if has_more { after } else { Vec::new() };
+                self.checkpoint.partition += u32::from(!has_more);
+                self.steps.push_back(Step::Checkpoint(self.checkpoint.clone()));
+                self.continue_bulk();
+            }
+            (Pass::Probe, _) => self.steps.push_back(Step::Switch(SealEpoch::LOADING)),
+            // Single writes do not close a partition, so each round raises the clocks.
+            (_, None) => self.steps.push_back(if has_more { Step::Pin } else { Step::Seal }),
+            _ if has_more => {}
+            (Pass::Changes, _) => self.begin_pass(Pass::Sessions, self.sources, sealed),
+            (Pass::Sessions, _) => self.begin_pass(Pass::Digest, self.sources, sealed),
+            (Pass::Digest, _) => self.begin_pass(Pass::Loaded, self.targets, sealed),
+            (_, Some(epoch)) if self.balance == 0 => self.steps.push_back(Step::Switch(epoch)),
+            _ => self.steps.push_back(Step::Cancel("the digest of the copy differs from that of its source")),
+        }
+    }
+
+    fn continue_bulk(&mut self) {
+        let pass = if let CopySource::Branch { below, .. } = self.source {
+            Pass::Snapshot(Timestamp(below))
+        } else {
+            Pass::Pinned
+        };
+        if self.checkpoint.partition < self.sources {
+            let request =
+                PageRequest { copy: self.target, pass, after: self.checkpoint.after.clone(), sealed: None };
+            self.requests = vec![(PartitionId(self.checkpoint.partition), request)];
+        } else if pass == Pass::Pinned {
+            self.steps.push_back(Step::Pin);
+            self.begin_pass(Pass::Changes, self.sources, None);
+        } else {
+            self.begin_pass(Pass::Probe, self.sources, None);
+        }
+    }
+
+    fn begin_pass(&mut self, pass: Pass, partitions: u32, sealed: Option<SealEpoch>) {
+        let request = PageRequest { copy: self.target, pass, after: Vec::new(), sealed };
+        self.requests = (0..partitions).map(|partition| (PartitionId(partition), request.clone())).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The last step of a copy from two partitions into three.
+    fn last_step(source: CopySource, mut read: impl FnMut(u32, Pass) -> PageReply) -> Step {
+        let mut copier =
+            Copier::new(CopyJob { source, target: LayoutId(1), checkpoint: Checkpoint::default() }, 2, 3);
+        loop {
+            match copier.next_step() {
+                Step::Read(requests) => copier.on_pages(
+                    requests.iter().map(|(partition, request)| read(partition.0, request.pass)).collect(),
+                ),
+                Step::Seal => copier.on_sealed(SealEpoch(7)),
+                last @ (Step::Switch(_) | Step::Restart | Step::Cancel(_) | Step::Yield) => return last,
+                _ => {}
+            }
+        }
+    }
+
+    #[test]
+    fn an_erasure_in_a_partition_that_is_done_restarts_the_copy() {
+        for source in [
+            CopySource::Own(LayoutId(0)),
+            CopySource::Branch { layout: LayoutId(0), below: 5, is_past: false },
+        ] {
+            let mut is_erased = false;
+            let read = |partition, _| {
+                is_erased |= partition == 1;
+                if is_erased && partition == 0 {
+                    PageReply::Unpinned
+                } else {
+                    PageReply::Page(Page::default())
+                }
+            };
+            assert_eq!(last_step(source, read), Step::Restart);
+        }
+    }
+
+    #[test]
+    fn only_equal_digests_allow_the_switch() {
+        for loaded in [2, 3] {
+            let sum = |pass| match pass {
+                Pass::Digest => 3,
+                Pass::Loaded => loaded,
+                _ => 0,
+            };
+            let last = last_step(CopySource::Own(LayoutId(0)), |_, pass| {
+                PageReply::Page(Page { sum: sum(pass), ..Page::default() })
+            });
+            assert_eq!(last == Step::Switch(SealEpoch(7)), loaded == 2, "{last:?}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What the driver publishes about each replica.
+
+use std::sync::{
+    Mutex, MutexGuard, OnceLock,
+    atomic::{AtomicU64, Ordering},
+};
+
+use kotoba_consensus::raft::{Index, PeerId, RoleKind, Term};
+use kotoba_graph::seal::Seal;
+use kotoba_rpc::types::Staleness;
+use kotoba_runtime::clock;
+use tokio::time::Instant;
+
+use super::{recency::Recency, status::GroupFault};
+
+/// Hints about one group, updated by the driver.
+#[derive(Debug, Default)]
+pub struct GroupHint {
+    /// The leader's peer number; 0 where none is known.
+    leader: AtomicU64,
+    term: AtomicU64,
+    applied: AtomicU64,
+    /// The commit index that the replica started with.
+    replay_end: AtomicU64,
+    role: AtomicU64,
+    /// See [`Seal::limit`].
+    pub(super) seal_limit: AtomicU64,
+    fault: OnceLock<GroupFault>,
+    recency: Mutex<Recency>,
+    /// Where members last compared their states, and the state digest there.
+    compared: Mutex<(Index, u128)>,
+}
+
+impl GroupHint {
+    pub(crate) fn leader(&self) -> Option<PeerId> {
+        match self.leader.load(Ordering::Relaxed) {
+            0 => None,
+            peer => Some(PeerId(peer)),
+        }
+    }
+
+    pub fn term(&self) -> Term {
+        Term(self.term.load(Ordering::Relaxed))
+    }
+
+    pub fn applied(&self) -> Index {
+        Index(self.applied.load(Ordering::Acquire))
+    }
+
+    pub fn leads(&self) -> bool {
+        self.role.load(Ordering::Relaxed) == 1
+    }
+
+    pub(crate) fn set_role(&self, role: RoleKind, term: Term, leader: Option<PeerId>) {
+        self.leader.store(leader.map_or(0, |peer| peer.0), Ordering::Relaxed);
+        self.term.store(term.0, Ordering::Relaxed);
+        self.role.store(u64::from(role == RoleKind::Leader), Ordering::Relaxed);
+    }
+
+    /// Why this node's replica is out of service, where it is.
+    pub fn fault(&self) -> Option<&GroupFault> {
+        self.fault.get()
+    }
+
+    /// The replica is out of service from now on.
+    pub(crate) fn set_fault(&self, fault: GroupFault) {
+        // What failed first is what is told.
+        let _ = self.fault.set(fault);
+        self.leader.store(0, Ordering::Relaxed);
+        self.role.store(0, Ordering::Relaxed);
+    }
+
+    /// The leader named an index, asked at this moment of the node's clock.
+    pub(crate) fn confirmed(&self, asked: Instant, index: Index) {
+        self.recency().confirmed(asked, index, self.applied());
+    }
+
+    /// How old the state here may be, and whether it is time to ask the leader again.
+    pub(crate) fn staleness(&self) -> (Staleness, bool) {
+        let (now, applied) = (clock::now(), self.applied());
+        let mut recency = self.recency();
+        (recency.staleness(now, applied), recency.take_turn(now))
+    }
+
+    fn recency(&self) -> MutexGuard<'_, Recency> {
+        self.recency.lock().expect("no holder of this lock panics")
+    }
+
+    /// The state digest here at a marker for comparisons, where that was the last one.
+    pub fn digest_at(&self, marker: Index) -> Option<u128> {
+        let (index, digest) = *self.compared.lock().expect("no holder of this lock panics");
+        (index == marker).then_some(digest)
+    }
+
+    /// Others may compare the state here with theirs.
+    pub(crate) fn set_digest_at(&self, marker: Index, digest: u128) {
+        *self.compared.lock().expect("no holder of this lock panics") = (marker, digest);
+    }
+
+    pub(crate) fn set_replay_end(&self, index: Index) {
+        self.replay_end.store(index.0, Ordering::Release);
+    }
+
+    /// Whether entries that were committed before the restart are still to be applied.
+    pub fn is_replaying(&self) -> bool {
+        self.applied().0 < self.replay_end.load(Ordering::Acquire)
+    }
+
+    /// Call this before [`Self::set_applied`].
+    pub(crate) fn set_seal(&self, seal: Seal) {
+        self.seal_limit.store(seal.limit().0, Ordering::Release);
+    }
+
+    pub(crate) fn set_applied(&self, index: Index) {
+        self.applied.store(index.0, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_grows_older_while_the_machine_is_suspended() {
+        let hint = GroupHint::default();
+        hint.confirmed(clock::now(), Index::ZERO);
+        let hour = std::time::Duration::from_secs(3600);
+        clock::suspend(hour);
+        let (staleness, ask) = hint.staleness();
+        assert!(staleness.age.is_some_and(|age| age >= hour), "{staleness:?}");
+        assert!(ask);
+    }
+}

@@ -1,0 +1,51 @@
+//! The gRPC service that loads backups, and sends states to replicas that have lost theirs.
+
+use kotoba_consensus::{
+    placement::database::LayoutId,
+    raft::{GroupId, Index},
+};
+use kotoba_db_cluster_proto::v1::{self, copy_service_server::CopyService};
+use tonic::{Request, Response, Status};
+
+use super::{Answers, Services, answer};
+
+#[tonic::async_trait]
+impl CopyService for Services {
+    async fn begin_load(
+        &self,
+        request: Request<v1::BeginLoadRequest>,
+    ) -> Result<Response<v1::BeginLoadResponse>, Status> {
+        let v1::BeginLoadRequest { name, partitions, fingerprint, last_index } = request.into_inner();
+        let begun =
+            async { self.serving()?.databases.begin_load(name, partitions, fingerprint, last_index).await };
+        answer(begun.await.map(|LayoutId(layout)| v1::BeginLoadResponse { layout }))
+    }
+
+    async fn write_load(
+        &self,
+        request: Request<v1::WriteLoadRequest>,
+    ) -> Result<Response<v1::WriteLoadResponse>, Status> {
+        let v1::WriteLoadRequest { layout, records } = request.into_inner();
+        let written = async { self.serving()?.databases.write_load(LayoutId(layout), &records).await };
+        answer(written.await.map(|()| v1::WriteLoadResponse {}))
+    }
+
+    async fn finish_load(
+        &self,
+        request: Request<v1::FinishLoadRequest>,
+    ) -> Result<Response<v1::FinishLoadResponse>, Status> {
+        let v1::FinishLoadRequest { layout, control } = request.into_inner();
+        let finished = async { self.serving()?.databases.finish_load(LayoutId(layout), &control).await };
+        answer(finished.await.map(|()| v1::FinishLoadResponse {}))
+    }
+
+    type FetchStateStream = Answers<v1::BackupPart>;
+
+    async fn fetch_state(
+        &self,
+        request: Request<v1::FetchStateRequest>,
+    ) -> Result<Response<Self::FetchStateStream>, Status> {
+        let v1::FetchStateRequest { group, min_index } = request.into_inner();
+        answer(self.send_state(GroupId(group), Index(min_index)).await)
+    }
+}
