@@ -281,7 +281,7 @@ impl Engine {
         self
     }
 
-    /// The same with tenants that create and drop databases.
+    /// The same with databases that are created, copied and dropped.
     pub(crate) fn with_databases(mut self) -> Self {
         self.options.push("--databases".to_owned());
         self

@@ -47,7 +47,7 @@ struct Arguments {
     /// Nodes begin at a lower feature level, and are upgraded among the faults.
     #[arg(long, conflicts_with = "regions")]
     upgrade: bool,
-    /// Tenants create, use and drop databases.
+    /// Databases are created, copied and dropped.
     #[arg(long, conflicts_with = "upgrade")]
     databases: bool,
     /// An availability scenario, in place of drawn faults.

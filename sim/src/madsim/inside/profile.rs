@@ -56,7 +56,7 @@ pub(super) struct Profile {
     pub(super) scaling: bool,
     /// The availability trial that takes the place of drawn faults.
     pub(super) trial: Option<Trial>,
-    /// Tenants create, use and drop databases.
+    /// Databases are created, copied and dropped.
     pub(super) databases: bool,
     /// The count that a repartitioning alternates with.
     pub(super) other_partitions: u32,
