@@ -72,7 +72,12 @@ impl Replica {
                     }
                     None => (start, KEPT_FOR_BUILD),
                 };
-                (index, if answers { keep_bytes.max(most) } else { keep_bytes })
+                let most = if answers { keep_bytes.max(most) } else { keep_bytes };
+                let is_useful = |earlier: &Index| {
+                    (start..index).contains(earlier)
+                        && self.log.bytes_behind(*earlier) <= most.min(most_bytes)
+                };
+                (sending.abandoned.filter(is_useful).unwrap_or(index), most)
             }
             Stage::Probe { .. } | Stage::Replicate { .. } => (progress.matched, keep_bytes),
         });

@@ -153,7 +153,10 @@ impl Replica {
                 && sending.by == Some(by)
                 && sending.snapshot.as_ref().is_some_and(&ends)
             {
-                **sending = Sending::nothing(now.monotonic);
+                let abandoned = sending
+                    .abandoned
+                    .or(sending.snapshot.as_ref().map(|snapshot| snapshot.meta.position.index));
+                **sending = Sending { abandoned, ..Sending::nothing(now.monotonic) };
             }
         }
     }

@@ -245,7 +245,8 @@ impl Replica {
             Stage::Replicate { inflight } => inflight.free_to(index),
             Stage::Snapshot(sending) => {
                 let target = sending.snapshot.as_ref().map(|snapshot| snapshot.meta.position.index);
-                if target.is_some_and(|target| index >= target) {
+                // Any snapshot that the log continues will do, also that of an earlier sender.
+                if index >= start || target.is_some_and(|target| index >= target) {
                     progress.next = progress.matched.next();
                     progress.stage = Stage::Replicate { inflight: Window::default() };
                 }

@@ -82,6 +82,8 @@ pub(super) struct Sending {
     pub(super) begun: Instant,
     /// How often patience with it was doubled: parts on a slow way are not sent again while they travel.
     pub(super) doublings: u32,
+    /// The index of a snapshot whose delegate was given up. The follower may be installing it, until it acknowledges a chunk of this one.
+    pub(super) abandoned: Option<Index>,
 }
 
 impl Sending {
@@ -91,7 +93,17 @@ impl Sending {
     }
 
     pub(super) fn of(snapshot: Option<SnapshotDescriptor>, by: Option<ReplicaId>, now: Instant) -> Self {
-        Self { snapshot, by, acknowledged: 0, sent: 0, sent_twice: 0, moved: now, begun: now, doublings: 0 }
+        Self {
+            snapshot,
+            by,
+            acknowledged: 0,
+            sent: 0,
+            sent_twice: 0,
+            moved: now,
+            begun: now,
+            doublings: 0,
+            abandoned: None,
+        }
     }
 
     /// Whether it is a snapshot at `index` that is sent.

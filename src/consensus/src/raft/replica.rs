@@ -505,6 +505,14 @@ impl Replica {
         }
     }
 
+    /// How long `member` has not answered, if this replica leads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn silence_of(&self, now: Now, member: ReplicaId) -> Option<Duration> {
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(now.monotonic.since(leader.progress(member)?.heard))
+    }
+
     /// Whether this replica leads and has committed an entry of its term: only then does it know everything that is
     /// committed.
     #[must_use]

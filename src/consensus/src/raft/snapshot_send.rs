@@ -34,7 +34,10 @@ impl Replica {
         if sending.snapshot.as_ref().is_none_or(|snapshot| snapshot.meta.position.index < start) {
             let Some((snapshot, by)) = self.find_snapshot(now, to) else { return };
             if let Some(sending) = self.leader_mut().and_then(|leader| sending_to(leader, to)) {
-                *sending = Sending::of(Some(snapshot), by, now.monotonic);
+                *sending = Sending {
+                    abandoned: sending.abandoned,
+                    ..Sending::of(Some(snapshot), by, now.monotonic)
+                };
             }
         }
         let Some(sending) = self.leader_mut().and_then(|leader| sending_to(leader, to)) else { return };
@@ -128,7 +131,7 @@ impl Replica {
             return;
         }
         if reply.next_offset > sending.acknowledged {
-            sending.acknowledged = reply.next_offset;
+            (sending.acknowledged, sending.abandoned) = (reply.next_offset, None);
             if reply.next_offset > sending.sent {
                 // It had them from an earlier leader.
                 (sending.sent, sending.sent_twice) = (reply.next_offset, reply.next_offset);
