@@ -8,10 +8,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
+    sync::OnceLock,
     time::Duration,
 };
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kotoba_client::{Client, v1};
 use kotoba_consensus::placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode, ExitStatus};
@@ -27,6 +29,9 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(250);
 /// How long a member that does not answer may be on its way back, where the cluster cannot reach it either.
 const ABSENCE: Duration = Duration::from_secs(3);
+/// How many times as long as the fastest member another may take for its digest.
+const SLOWDOWN_MAX: u32 = 4;
+const ROUNDS_PER_MESSAGE: u64 = 5;
 const PAGE: u32 = 1000;
 
 pub(super) async fn run(args: VerifyArgs) -> Result<ExitCode, ClusterError> {
@@ -256,27 +261,38 @@ impl Comparison<'_> {
         Ok(Some(difference))
     }
 
+    /// Asks all members at once: a state would expire while the others read theirs.
     async fn ask(&mut self, log_index: u64, members: &Members) -> Digests {
-        let mut told = Digests::new();
-        for (id, address) in members {
-            let digest = match self.absent.unreachable.get(id) {
-                Some(reason) => Err(ClusterError::new(ErrorCode::Unavailable, reason.clone())),
-                None => {
-                    let patience = if self.absent.slow.contains(id) { Duration::ZERO } else { APPLY_TIMEOUT };
-                    match digest(self.client, address, self.partition, log_index, patience).await {
-                        Err(Silence::Unreachable(error)) => {
-                            self.absent.unreachable.insert(id.clone(), error.what());
-                            Err(error)
-                        }
-                        Err(Silence::Behind(error)) => {
-                            self.absent.slow.insert(id.clone());
-                            Err(error)
-                        }
-                        Err(Silence::Refused(error)) => Err(error),
-                        Ok(digest) => Ok(digest),
-                    }
+        let request = &DigestRequest {
+            client: self.client,
+            partition: self.partition,
+            log_index,
+            began: Instant::now(),
+            fastest: OnceLock::new(),
+        };
+        let absent = &*self.absent;
+        let asking = members.iter().map(|(id, address)| async move {
+            match absent.unreachable.get(id) {
+                Some(reason) => {
+                    Err(Silence::Unreachable(ClusterError::new(ErrorCode::Unavailable, reason.clone())))
                 }
-            };
+                None if absent.slow.contains(id) => request.send(address, Duration::ZERO).await,
+                None => request.send(address, APPLY_TIMEOUT).await,
+            }
+        });
+        let (answers, mut told) = (join_all(Vec::from_iter(asking)).await, Digests::new());
+        for (id, answer) in members.keys().zip(answers) {
+            let digest = answer.map_err(|silence| match silence {
+                Silence::Unreachable(error) => {
+                    self.absent.unreachable.insert(id.clone(), error.what());
+                    error
+                }
+                Silence::Behind(error) => {
+                    self.absent.slow.insert(id.clone());
+                    error
+                }
+                Silence::Refused(error) => error,
+            });
             told.insert(id.clone(), digest);
         }
         told
@@ -299,32 +315,69 @@ enum Silence {
     Refused(ClusterError),
 }
 
-async fn digest(
-    client: &Client,
-    address: &str,
+/// The request for all members' digests at one marker.
+struct DigestRequest<'a> {
+    client: &'a Client,
     partition: PartitionId,
     log_index: u64,
-    patience: Duration,
-) -> Result<String, Silence> {
-    let began = Instant::now();
-    loop {
-        let last = match client.verify_digest(address, partition, log_index).await {
-            Ok(answer) if answer.ready => return Ok(answer.digest),
-            Ok(_) => format!("node {address} has not applied the log of partition {} so far", partition.0),
-            Err(error) if error.code().exit_status() == ExitStatus::Unavailable => {
-                if began.elapsed() >= ABSENCE && is_unreachable(client, address).await {
-                    let what = format!("a member is unreachable at {address}: {}", error.what());
-                    return Err(Silence::Unreachable(ClusterError::new(ErrorCode::Unavailable, what)));
-                }
-                error.what()
+    began: Instant,
+    /// How long the first digest took. Only that tells how large the partition is.
+    fastest: OnceLock<Duration>,
+}
+
+impl DigestRequest<'_> {
+    /// Returns when a member is unreachable, or much slower than the fastest.
+    async fn timeout(&self, address: &str, patience: Duration) -> ClusterError {
+        for round in 1_u64.. {
+            sleep(ABSENCE).await;
+            let elapsed = self.began.elapsed();
+            if self.fastest.get().is_some_and(|fastest| elapsed > *fastest * SLOWDOWN_MAX + patience)
+                || is_unreachable(self.client, address).await
+            {
+                break;
             }
-            Err(error) => return Err(Silence::Refused(error)),
-        };
-        if began.elapsed() >= patience {
-            let what = format!("{} in time", last.trim_end_matches(" in time"));
-            return Err(Silence::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
+            if round % ROUNDS_PER_MESSAGE == 0 {
+                output::message(&format!(
+                    "verify: waiting for partition {} at {address}, {} s so far",
+                    self.partition.0,
+                    elapsed.as_secs()
+                ));
+            }
         }
-        sleep(POLL).await;
+        ClusterError::new(ErrorCode::Unavailable, format!("node {address} did not answer in time"))
+    }
+
+    async fn send(&self, address: &str, patience: Duration) -> Result<String, Silence> {
+        let &Self { client, partition, log_index, began, .. } = self;
+        loop {
+            let answer = tokio::select! {
+                biased;
+                answer = client.await_digest(address, partition, log_index) => answer,
+                error = self.timeout(address, patience) => Err(error),
+            };
+            let last = match answer {
+                Ok(answer) if answer.ready => {
+                    self.fastest.get_or_init(|| began.elapsed());
+                    return Ok(answer.digest);
+                }
+                Ok(_) => {
+                    format!("node {address} has not applied the log of partition {} so far", partition.0)
+                }
+                Err(error) if error.code().exit_status() == ExitStatus::Unavailable => {
+                    if began.elapsed() >= ABSENCE && is_unreachable(client, address).await {
+                        let what = format!("a member is unreachable at {address}: {}", error.what());
+                        return Err(Silence::Unreachable(ClusterError::new(ErrorCode::Unavailable, what)));
+                    }
+                    error.what()
+                }
+                Err(error) => return Err(Silence::Refused(error)),
+            };
+            if began.elapsed() >= patience {
+                let what = format!("{} in time", last.trim_end_matches(" in time"));
+                return Err(Silence::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
+            }
+            sleep(POLL).await;
+        }
     }
 }
 

@@ -346,6 +346,19 @@ impl Client {
         self.ask_node(address, &call!(verify_digest, request)).await
     }
 
+    /// The same without a timeout, because the node reads the whole partition.
+    #[doc(hidden)]
+    pub async fn await_digest(
+        &self,
+        address: &str,
+        partition: PartitionId,
+        log_index: u64,
+    ) -> Result<v1::VerifyDigestResponse, ClusterError> {
+        let request = v1::VerifyDigestRequest { partition: partition.0, log_index, ..Default::default() };
+        let answer = self.shared.channels.service(address)?.verify_digest(request).await;
+        answer.map(tonic::Response::into_inner).map_err(|status| Purpose::Read.failure(&status, address))
+    }
+
     /// The writes of the node at `address` that partitions refused after it had taken them: as many as one answer
     /// holds, from this number on.
     ///
