@@ -1,8 +1,9 @@
-"""What many databases cost. KOTOBA_CLUSTER names the program; it needs the package neo4j, Linux, and 20 ports from --port on."""
+"""What many databases cost. KOTOBA_CLUSTER names the program; it needs the package neo4j, Linux, and 24 ports from --port on."""
 
 import argparse
 import contextlib
 import itertools
+import json
 import os
 import selectors
 import socket
@@ -127,8 +128,8 @@ class Connection:
 
 
 def capacities(clusters: list[Cluster]) -> list[float]:
-    """Strong lookups and updates per CPU second of the busiest node, over 36 databases."""
-    targets = [(cluster, name) for cluster in clusters for name in cluster.create(36 // len(clusters))]
+    """Strong lookups and updates per CPU second of the busiest node, with four databases for each node."""
+    targets = [(cluster, name) for cluster in clusters for name in cluster.create(4 * len(cluster.pids))]
 
     def measure(statement: str, rounds: int) -> float:
         connections, selector = [Connection(*target, statement, rounds) for target in targets], selectors.DefaultSelector()
@@ -153,12 +154,17 @@ def capacities(clusters: list[Cluster]) -> list[float]:
 
 
 def capacity(port: int) -> None:
-    with started(9, port) as cluster:
-        joined = capacities([cluster])
-    with started(3, port) as first, started(3, port + 6) as second, started(3, port + 12) as third:
-        apart = capacities([first, second, third])
-    for name, one, three in zip(["lookups", "updates"], joined, apart, strict=True):
-        print(f"{name} per CPU second of the busiest node: nine nodes {one:.0f}, three clusters {three:.0f}, ratio {one / three:.2f}")
+    """Unconnected clusters of three scale perfectly, and share this machine in the same way. The last line is for plot_scale_out.py."""
+    rows = {name: {3: {"capacity": 1.0}} for name in ["lookups", "updates"]}
+    for nodes in [6, 9, 12]:
+        with started(nodes, port) as cluster:
+            joined = capacities([cluster])
+        with contextlib.ExitStack() as stack:
+            apart = capacities([stack.enter_context(started(3, port + 2 * first)) for first in range(0, nodes, 3)])
+        for name, one, several in zip(rows, joined, apart, strict=True):
+            print(f"{name} per CPU second of the busiest of {nodes} nodes: one cluster {one:.0f}, unconnected {several:.0f}, ratio {one / several:.2f}")
+            rows[name][nodes] = {"capacity": nodes / 3 * one / several}
+    print(json.dumps({"warm": rows}))
 
 
 def idle(port: int, count: int = 1000, seconds: int = 40) -> None:

@@ -33,7 +33,7 @@ def has_schema(driver, name):
 
 
 def shown(driver, name, fields):
-    return alone(driver, "system", f"SHOW DATABASE {name} YIELD {fields}")[0]
+    return driver.execute_query(f"SHOW DATABASE {name} YIELD {fields}", database_="system").records[0].values()
 
 
 @contextlib.contextmanager
@@ -87,6 +87,7 @@ def repartitioning_keeps_history(cluster, driver):
         assert changes == column(driver, name, "MATCH (a:Account) RETURN sum(abs(a.n))")
         has_schema(driver, name)
         cluster.run("verify", "--database", name)
+    cluster.repartitioned = time.monotonic()
     assert urllib.request.urlopen(f"http://{cluster.addresses[0]}/readyz?consistency=eventual&max_staleness_ms=1000").status == 200
 
 
@@ -104,6 +105,20 @@ def a_copy_outlives_its_coordinator(cluster, driver):
     alone(driver, "system", "ALTER DATABASE acme SET OPTION partitions 7 NOWAIT")
     alone(driver, "system", "ALTER DATABASE acme SET OPTION partitions 5")
     assert "cancelled" in shown(driver, "acme", "statusMessage")[0]
+
+
+def an_interrupted_load_is_run_again(cluster, driver):
+    load, before = ["load", cluster.directory / "acme", "acme"], alone(driver, "acme", SUMMARY)
+    cluster.run("backup", cluster.directory / "acme", "--database=acme")
+    alone(driver, "system", "DROP DATABASE acme DESTROY DATA")
+    loading = cluster.spawn([cluster.program, *load], "load")
+    until("the load has begun", lambda: "acme" in column(driver, "system", "SHOW DATABASES"))
+    time.sleep(cluster.relationships / 200_000)
+    loading.kill()
+    assert shown(driver, "acme", "currentStatus") == ["store copying"]
+    refused(NOT_FOUND, alone, driver, "acme", COUNT)
+    cluster.run(*load)
+    assert alone(driver, "acme", SUMMARY) == before
     alone(driver, "system", "DROP DATABASE acme DESTROY DATA")
 
 
@@ -132,7 +147,11 @@ def a_branch_is_independent(cluster, driver):
 
 
 def a_backup_becomes_a_database(cluster, driver):
+    then, before = column(driver, None, "CALL db.timestamp()")[0], alone(driver, None, SUMMARY)
+    column(driver, None, "MATCH ()-[r {k: 1}]->() DELETE r")
     cluster.run("backup", cluster.directory / "saved")
+    cluster.run("load", cluster.directory / "saved", "earlier", f"--as-of={then}")
+    assert alone(driver, "earlier", SUMMARY) == before != alone(driver, None, SUMMARY)
     cluster.run("load", cluster.directory / "saved", "loaded", "--partitions=2")
     assert "exists" in cluster.run("load", cluster.directory / "saved", "past", fails=True)
     assert alone(driver, "loaded", SUMMARY) == alone(driver, None, SUMMARY)
@@ -147,12 +166,27 @@ def a_quota_stops_all_but_deletes(cluster, driver):
     column(driver, "system", "CREATE DATABASE small TOPOLOGY 3 PRIMARIES 1 SECONDARY OPTIONS {quotaMiB: 1}")
     column(driver, "small", "UNWIND range(1, 30) AS i CREATE ({i: i, text: $text})", text=os.urandom(30_000).hex())
     until("the quota is exceeded", lambda: "quota" in shown(driver, "small", "statusMessage")[0])
-    assert "quota" in cluster.run("query", "CREATE ()", "--database=small", fails=True)
-    assert "quota" in cluster.run("node", "create", "--database=small", fails=True)
+    assert "KDB-0054" in cluster.run("query", "CREATE ()", "--database=small", fails=True)
+    assert "KDB-0054" in cluster.run("node", "create", "--database=small", fails=True)
+    refused("QuotaExceeded", column, driver, "small", "CREATE ()")
     column(driver, "small", "MATCH (n {i: 1}) DELETE n")
     column(driver, "small", "ALTER DATABASE small REMOVE OPTION quotaMiB")
     column(driver, "small", "CREATE ()")
     until("it has a read replica", lambda: len(holders(driver, "small")) == 4)
+
+
+def a_node_joins_without_the_first_layout(cluster, driver):
+    # The directory deletes a retired layout after a minute.
+    time.sleep(max(0, cluster.repartitioned + 65 - time.monotonic()))
+    cluster.launch(NODES, cluster.program)
+    cluster.until_up()
+    direct = cluster.driver(NODES, "bolt")
+    assert alone(direct, None, SUMMARY) == alone(driver, None, SUMMARY)
+    has_schema(direct, None)
+    cluster.run("node", "create", "queued=1", "--consistency=eventual", "--endpoints", cluster.addresses[NODES])
+    until("the queued write is delivered", lambda: column(direct, None, "MATCH (n) WHERE n.queued IS NOT NULL RETURN 1"))
+    cluster.run("member", "remove", f"n{NODES}")
+    assert cluster.processes.pop(NODES).wait(60) == 0
 
 
 def two_replicas_lose_their_tables(cluster, driver):
@@ -191,9 +225,11 @@ def main():
         cluster.play(
             repartitioning_keeps_history,
             a_copy_outlives_its_coordinator,
+            an_interrupted_load_is_run_again,
             a_branch_is_independent,
             a_backup_becomes_a_database,
             a_quota_stops_all_but_deletes,
+            a_node_joins_without_the_first_layout,
             two_replicas_lose_their_tables,
             a_repartitioned_database_is_recovered,
         )

@@ -23,8 +23,8 @@ def run(program, address, *words, code=0):
     return done.stderr if code else done.stdout
 
 
-def export(address):
-    return sorted(run(TODAY, address, "export").splitlines())
+def export(address, *flags):
+    return sorted(run(TODAY, address, "export", *flags).splitlines())
 
 
 def is_last_replaced(address):
@@ -84,4 +84,8 @@ for count in 1, 3, 4:
         with cluster(server, count) as (address, directory):
             fill(address, directory)
             round_trip(TODAY, address, directory / "today", server)
+            run(server, address, "backup", directory / "own")
+            with cluster(TODAY, 1, offset=4) as (running, _):
+                run(TODAY, running, "load", directory / "own", "loaded", "--partitions=3")
+                assert export(running, "--database=loaded") == export(address), server
     print(f"{count} nodes: passed")

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     harness::Cluster,
+    metrics::{scrape, series},
     texts::{self, TEXT_BYTES},
 };
 
@@ -88,11 +89,9 @@ async fn followers_keep_no_log_beyond_its_budget() {
         "it had the state too soon for this test"
     );
 
-    for node in 0..2 {
-        cluster.kill(node);
-        cluster.launch_with_settings(node, SETTINGS);
-    }
     cluster.until_caught_up(2).await;
+    let (_, metrics) = scrape(&cluster.nodes[2].address);
+    assert_eq!(series(&metrics)["kotoba_snapshot_installed_total"], 1.0);
     cluster.command(&["verify"]).await.success();
     cluster.finish();
 }

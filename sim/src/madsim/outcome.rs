@@ -126,7 +126,7 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 14] = [
 ];
 
 /// The same, of tenants.
-pub(crate) const EXPECTED_OF_DATABASES: [&str; 11] = [
+pub(crate) const EXPECTED_OF_DATABASES: [&str; 12] = [
     "databases-branched",
     "databases-repartitioned",
     "databases-created",
@@ -134,6 +134,7 @@ pub(crate) const EXPECTED_OF_DATABASES: [&str; 11] = [
     "databases-purged",
     "databases-undropped",
     "databases-verified",
+    "database-roles-verified",
     "dropped-databases-refused",
     "tenant-erasures",
     "tenant-reads",

@@ -283,6 +283,9 @@ codes! {
     /// The database does not exist, or the user has no role in it.
     DatabaseNotFound = 53, Error, NotFound, Nothing, AfterChange,
         "there is no such database", next "name one that SHOW DATABASES lists, or have an admin create it";
+    /// The database is larger than its quota.
+    QuotaExceeded = 54, Error, FailedPrecondition, Nothing, AfterChange,
+        "the database exceeds its quota", next "delete data and shorten the retention of its history, or raise quotaMiB";
 }
 
 impl ErrorCode {

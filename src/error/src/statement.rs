@@ -14,6 +14,7 @@ pub const TOO_STALE: &str = "Neo.TransientError.Transaction.BookmarkTimeout";
 pub const DISKS_FULL: &str = "are full, and take no new data";
 /// Applications create their database after this code.
 pub const DATABASE_NOT_FOUND: &str = "Neo.ClientError.Database.DatabaseNotFound";
+const QUOTA_EXCEEDED: &str = "Neo.ClientError.Database.QuotaExceeded";
 const FORBIDDEN: &str = "Neo.ClientError.Security.Forbidden";
 const USERS_REFUSED: &str = "Neo.ClientError.General.InvalidArguments";
 /// A snapshot or a cursor is below the horizon.
@@ -27,6 +28,7 @@ pub fn statement_code(error: &ClusterError) -> &'static str {
         ErrorCode::Constraint => CONSTRAINT,
         ErrorCode::Expired => EXPIRED,
         ErrorCode::DatabaseNotFound => DATABASE_NOT_FOUND,
+        ErrorCode::QuotaExceeded => QUOTA_EXCEEDED,
         ErrorCode::UnknownOutcome => UNKNOWN_OUTCOME,
         ErrorCode::Statement | ErrorCode::TooLarge | ErrorCode::MalformedValue => {
             "Neo.ClientError.Statement.ArgumentError"
@@ -49,6 +51,7 @@ pub fn of_statement(code: &str, message: &str) -> ClusterError {
         CONSTRAINT if message.contains("constraint ") => ErrorCode::Constraint,
         EXPIRED => ErrorCode::Expired,
         DATABASE_NOT_FOUND => ErrorCode::DatabaseNotFound,
+        QUOTA_EXCEEDED => ErrorCode::QuotaExceeded,
         FORBIDDEN => ErrorCode::PermissionDenied,
         USERS_REFUSED => ErrorCode::UsersRefused,
         UNAVAILABLE if message.contains(DISKS_FULL) => ErrorCode::DiskFull,

@@ -139,6 +139,13 @@ pub(super) fn update(cid: &str, value: &str) -> v1::Operation {
     v1::Operation { kind: Some(v1::operation::Kind::UpdateNode(node)) }
 }
 
+pub(super) fn search(value: &str) -> v1::query_request::Query {
+    v1::query_request::Query::ByProperty(v1::PropertyEquals {
+        name: PROPERTY.into(),
+        value: properties(value).remove(PROPERTY),
+    })
+}
+
 /// The value among these properties.
 pub(super) fn value_of(properties: &HashMap<String, v1::Value>) -> String {
     match properties.get(PROPERTY).and_then(|value| value.kind.as_ref()) {

@@ -2,7 +2,7 @@
 //!
 //! A message is one write to a connection between two nodes. Those of an idle cluster are subtracted.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use kotoba_db_cluster::{
     client::{Client, ClientOptions},
@@ -36,7 +36,10 @@ const STATEMENTS: usize = 400;
 const FENCED_MESSAGES_MAX: f64 = 10.0;
 
 /// Databases of one partition, each with one client.
-const DATABASES: usize = 36;
+const DATABASES_MIN: usize = 36;
+const DATABASES_A_NODE: usize = 4;
+/// Statements of each of those clients. With few, the counts would be those of clients that start in step.
+const TENANT_STATEMENTS: usize = 100;
 
 /// The clients, each with its machine: first one of each node, and then one of each database.
 struct Stage<'a> {
@@ -44,11 +47,13 @@ struct Stage<'a> {
     clients: Vec<(NodeHandle, Client)>,
     /// The messages a second that each node sends or receives while idle.
     idle_rates: Vec<f64>,
+    /// The least number of statements of each client.
+    statements_min: usize,
 }
 
 /// Plays the run.
 pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Result<(), Failure> {
-    let mut stage = Stage { cluster, clients: Vec::new(), idle_rates: Vec::new() };
+    let mut stage = Stage { cluster, clients: Vec::new(), idle_rates: Vec::new(), statements_min: 1 };
     for node in cluster.nodes() {
         let (machine, endpoints) =
             (cluster.client_machine(node.number, certificates), vec![node.address.to_string()]);
@@ -105,18 +110,25 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
         machine.spawn(create_databases(clients)).await.expect("nobody kills clients").map_err(broken)?;
     stage.clients = tenants.into_iter().map(|tenant| (machine.clone(), tenant)).collect();
     stage.run_all(READ, 1).await?;
-    stage.measure("lookup in 36 databases", READ, 1).await?;
-    stage.measure("update in 36 databases", UPDATE, 1).await?;
+    stage.statements_min = TENANT_STATEMENTS;
     // A node with more clients has more statements in each message.
-    stage.clients.truncate(4 * cluster.nodes().len());
-    stage.measure("lookup in four databases a node", READ, 1).await?;
-    stage.measure("update in four databases a node", UPDATE, 1).await.map(drop)
+    let counts = BTreeSet::from([stage.clients.len(), DATABASES_A_NODE * cluster.nodes().len()]);
+    for count in counts.into_iter().rev() {
+        stage.clients.truncate(count);
+        stage.measure(&format!("lookup in {count} databases"), READ, 1).await?;
+        stage.measure(&format!("update in {count} databases"), UPDATE, 1).await?;
+    }
+    Ok(())
 }
 
 /// Returns a client at each database's leader.
 async fn create_databases(clients: Vec<Client>) -> Result<Vec<Client>, ClusterError> {
-    let (names, mut tenants) =
-        (Vec::from_iter((0..DATABASES).map(|number| format!("db{number}"))), Vec::new());
+    let (names, mut tenants) = (
+        Vec::from_iter(
+            (0..DATABASES_MIN.max(DATABASES_A_NODE * clients.len())).map(|number| format!("db{number}")),
+        ),
+        Vec::new(),
+    );
     for name in &names {
         for text in [
             format!("CREATE DATABASE {name}"),
@@ -129,10 +141,11 @@ async fn create_databases(clients: Vec<Client>) -> Result<Vec<Client>, ClusterEr
     sleep(2 * IDLE).await;
     for name in &names {
         // A node without a replica may not know the leader.
-        let mut leader = None;
-        for client in &clients {
-            leader = leader.or(client.database(name).await?.leader_of(PartitionId(0)));
-        }
+        let holder = format!("SHOW DATABASE {name} YIELD nodes RETURN toInteger(substring(nodes[0], 1)) - 1");
+        let Value::Integer(holder) = clients[0].cypher(&holder, &Map::default()).await?.rows[0][0] else {
+            panic!("nodes are called n1, n2 and so on")
+        };
+        let leader = clients[holder as usize].database(name).await?.leader_of(PartitionId(0));
         tenants.push(
             Client::connect(Vec::from_iter(leader), ClientOptions::default()).await?.database(name).await?,
         );
@@ -150,9 +163,9 @@ impl Stage<'_> {
     /// Returns how many statements were run. No two clients have the same item.
     async fn run_all(&self, text: &'static str, clients_a_node: usize) -> Result<usize, Failure> {
         let clients = self.clients.len() * clients_a_node;
-        let each = STATEMENTS.div_ceil(clients);
+        let each = STATEMENTS.div_ceil(clients).max(self.statements_min);
         let start = |(place, (machine, client)): (usize, &(NodeHandle, Client))| {
-            let (client, first) = (client.clone(), (place * each) as i64);
+            let (client, first) = (client.clone(), (place * each % 1000) as i64);
             machine.spawn(async move { run(&client, text, first..first + each as i64).await })
         };
         let running: Vec<_> = self.clients.iter().cycle().take(clients).enumerate().map(start).collect();
@@ -174,7 +187,7 @@ impl Stage<'_> {
         let nodes = self.idle_rates.len();
         self.cluster.tell(
             "figure",
-            &format!("{nodes:>2} nodes  {name}: {all:.1} messages, {busiest:.1} at the busiest node"),
+            &format!("{nodes:>2} nodes  {name}: {all:.2} messages, {busiest:.2} at the busiest node"),
         );
         Ok(all)
     }

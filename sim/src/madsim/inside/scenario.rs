@@ -19,6 +19,11 @@ use super::{
     certificates::Certificates,
     clients::{self, Book, Clients, Register},
     cluster::Cluster,
+    databases::{
+        access,
+        repartitioning::{self, Repartitioning},
+        tenants::Tenants,
+    },
     dice::Dice,
     disk::Disks,
     drills::Drills,
@@ -31,10 +36,8 @@ use super::{
     profile::{Conditions, Profile},
     regions,
     registers::Ask,
-    repartitioning::{self, Repartitioning},
     scaling,
     swarm::Feature,
-    tenants::Tenants,
     transactions::Workload,
     upgrade,
     verdict::{self, Judged},
@@ -242,7 +245,7 @@ impl Stage {
         self.export(&book);
         let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
         cluster.tell("verdict", "");
-        let (disks_lost, profile) = (self.cluster.has_lost_disks(), profile.clone());
+        let (disks_lost, profile, dice) = (self.cluster.has_lost_disks(), profile.clone(), dice.clone());
         let judging = observer.spawn(async move {
             let client =
                 if repartitions { repartitioning::connect(&cluster, &profile).await } else { client };
@@ -255,6 +258,9 @@ impl Stage {
             }
             verdict::converges(&client).await?;
             let judged = verdict::explains(&client, &registers, &book, disks_lost).await?;
+            if profile.databases && !repartitions {
+                access::check(&cluster, &profile, &dice).await?;
+            }
             Ok((book, judged))
         });
         judging.await.expect("nobody kills the observer")

@@ -921,4 +921,20 @@ mutants! {
         "a session read at a slow follower, after the switch";
     M452 Databases Liveness "a replica that has lost its state stops voting",
         "damaged tables on two nodes";
+    M453 Databases Linearizability "the id of a purged database is used again",
+        "a node that misses a purge and the next creation";
+    M454 Databases Linearizability "a dropped database is purged at once",
+        "an undrop";
+    M455 Databases Linearizability "a request's database name keeps its case",
+        "a name in upper case";
+    M456 Databases Safety "a database's name may be a path",
+        "a name with a slash";
+    M457 Databases Safety "a role in one database holds in all",
+        "a user of another database";
+    M458 Databases Safety "lists and errors show databases in which the user has no role",
+        "a user of another database";
+    M459 Databases Safety "every user sees the running statements of all databases",
+        "an open transaction in another database";
+    M460 Databases Safety "a released backup client gets the rows of another database",
+        "a backup at feature level 9";
 }

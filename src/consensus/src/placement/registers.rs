@@ -50,7 +50,8 @@ pub struct RegisterChange {
 impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
-    /// The [`Register::Settings`] that keep the behaviour of the release with a feature level. New clusters pass through the first.
+    /// The [`Register::Settings`] that keep the behaviour of the release with a feature level. New clusters pass through the
+    /// first, whose release had no Cypher and so nothing that a setting changes.
     #[doc(hidden)]
     #[must_use]
     pub fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {

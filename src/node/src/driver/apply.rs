@@ -9,7 +9,7 @@ use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_rpc::error::ErrorCode;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{Driver, stateless::Repair};
+use super::{Driver, state_repair::Repair};
 use crate::{
     driver::watcher,
     handle::{RequestError, status::GroupFault},
@@ -175,10 +175,10 @@ impl<V: Send + 'static> Driver<V> {
             ApplyEvent::Failed { group, code: ErrorCode::DataDirDamaged, problem }
                 if self.suspend(group, &problem) => {}
             ApplyEvent::Failed { group, problem, .. }
-                if matches!(self.stateless.get(&group), Some(Repair::Importing(_))) =>
+                if matches!(self.suspended.get(&group), Some(Repair::Importing(_))) =>
             {
                 kotoba_runtime::warn!(%group, "a fetched state cannot be imported: {problem}");
-                self.stateless.insert(group, Repair::Fetching);
+                self.suspended.insert(group, Repair::Fetching);
             }
             // Its log is intact, so a restart may heal it.
             ApplyEvent::Failed { group, code, problem } => {

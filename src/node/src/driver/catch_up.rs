@@ -1,30 +1,30 @@
 //! Lets a follower catch up after a snapshot. Its leader keeps the entries that follow the snapshot, or the follower would need the next
 //! one at once. When the log runs out of room for them, the leader slows the group's writes down.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use kotoba_consensus::raft::{GroupId, ReplicaId};
+use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 
 use super::Driver;
 
 /// In a round of housekeeping, throttled writes take this part of the log's scarce room.
 const ROUNDS: u64 = 60;
+/// A follower that is silent for so long is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct CatchUps {
     followers: BTreeSet<(GroupId, ReplicaId)>,
-    /// The bytes that their groups may still propose, or their debt. `None`: any.
+    /// The groups of those whose nodes are fit.
+    throttled: BTreeSet<GroupId>,
+    /// The bytes that these groups may still propose, or their debt. `None`: any.
     allowance: Option<i64>,
 }
 
 impl CatchUps {
-    pub(super) fn contains(&self, group: GroupId) -> bool {
-        self.followers.range((group, ReplicaId(0))..=(group, ReplicaId(u64::MAX))).next().is_some()
-    }
-
     /// Whether a proposal may be made in this round.
     pub(super) fn admits(&mut self, group: GroupId, bytes: u64) -> bool {
-        let Some(left) = self.allowance.filter(|_| !group.is_control() && self.contains(group)) else {
+        let Some(left) = self.allowance.filter(|_| self.throttled.contains(&group)) else {
             return true;
         };
         if left > 0 {
@@ -35,25 +35,48 @@ impl CatchUps {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// A sick follower is not waited for. Another follower may send the snapshot, so only the match index tells of it.
+    /// Whether a compaction up to `durable` must spare a follower's entries. A catch-up ends only here: a follower that is nearly
+    /// up to date would still be overtaken.
+    pub(super) fn is_catching_up(&mut self, group: GroupId, durable: Index) -> bool {
+        let (Some(leader), followers) = (self.replicas.node().replica(group), &mut self.catch_ups.followers)
+        else {
+            return false;
+        };
+        for (id, _) in
+            leader.followers().filter(|(id, matched)| *matched >= durable && leader.has_caught_up(*id))
+        {
+            followers.remove(&(group, id));
+        }
+        leader.followers().any(|(id, _)| followers.contains(&(group, id)))
+    }
+
+    /// Writes do not wait for a sick follower. Another follower may send the snapshot, so only the match index tells of it.
     pub(super) fn pace_catch_ups(&mut self, groups: &[GroupId]) {
         let before = std::mem::take(&mut self.catch_ups.followers);
+        self.catch_ups.throttled.clear();
         for &group in groups {
             let Some((leader, placed)) = self.replicas.node().replica(group).zip(self.meta.map.group(group))
             else {
                 continue;
             };
-            for (id, matched) in leader.followers().filter(|(id, _)| !leader.has_caught_up(*id)) {
-                let is_fit = |peer| self.peers.is_connected(peer) && self.shared.health.borrow().is_fit(peer);
-                if placed.places().any(|place| place.replica == id && is_fit(place.peer))
-                    && (before.contains(&(group, id)) || matched < leader.status().start.index)
+            for (id, matched) in leader.followers() {
+                let needs_snapshot = || !leader.has_caught_up(id) && matched < leader.status().start.index;
+                let Some(place) = placed.places().find(|place| place.replica == id) else { continue };
+                if (before.contains(&(group, id)) || needs_snapshot() && self.peers.is_connected(place.peer))
+                    && leader.silence_of(self.now, id).is_some_and(|silence| silence < SILENCE_MAX)
                 {
                     self.catch_ups.followers.insert((group, id));
+                    if !group.is_control()
+                        && self.peers.is_connected(place.peer)
+                        && self.shared.health.borrow().is_fit(place.peer)
+                    {
+                        self.catch_ups.throttled.insert(group);
+                    }
                 }
             }
         }
         let (scarce, debt) = (
-            self.scarce_log_bytes().filter(|_| !self.catch_ups.followers.is_empty()),
+            self.scarce_log_bytes().filter(|_| !self.catch_ups.throttled.is_empty()),
             self.catch_ups.allowance.unwrap_or(0).min(0),
         );
         let allowance = scarce.map(|bytes| debt.saturating_add_unsigned(bytes.div_ceil(ROUNDS)));

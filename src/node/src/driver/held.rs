@@ -27,7 +27,7 @@ use kotoba_storage::{
     },
 };
 
-use super::{HeldGroup, ReplicaSettings, routes_of, stateless::can_refetch};
+use super::{HeldGroup, ReplicaSettings, routes_of, state_repair::can_refetch};
 use crate::{
     driver::watcher,
     handle::status::{GroupFault, name_of},

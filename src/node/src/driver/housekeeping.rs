@@ -63,7 +63,7 @@ impl<V: Send + 'static> Driver<V> {
         self.inspect_replicas(&groups);
         self.change_members_of(&groups);
         self.evacuate_if_unfit();
-        self.hand_over_stateless(self.housekeeping.round as usize);
+        self.hand_over_suspended(self.housekeeping.round as usize);
         self.pace_catch_ups(&groups);
         self.spread_leaderships(&groups);
         self.raise_partitions(&groups);
@@ -189,12 +189,12 @@ impl<V: Send + 'static> Driver<V> {
         let witnessed: Vec<_> = witnesses.map(|(group, replica)| (group, replica.status().commit)).collect();
         let unreadable = std::mem::take(&mut self.housekeeping.unreadable);
         for &(group, index) in reached.iter().chain(&witnessed) {
-            if self.stateless.contains_key(&group) {
+            if self.suspended.contains_key(&group) {
                 continue;
             }
             let keep_bytes = match () {
                 () if unreadable.contains(&group) => 0,
-                () if self.catch_ups.contains(group) => most_bytes,
+                () if self.is_catching_up(group, index) => most_bytes,
                 () => keep_bytes,
             };
             if let Some(input) =

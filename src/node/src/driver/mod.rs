@@ -29,7 +29,7 @@ mod replicas;
 mod requests;
 mod scrub;
 mod settings;
-mod stateless;
+mod state_repair;
 pub(crate) mod threads;
 mod transfers;
 mod unary;
@@ -198,7 +198,7 @@ pub(crate) struct Driver<V> {
     reads: BTreeMap<ReadId, requests::PendingRead>,
     next_read: u64,
     founding: founding::Founding,
-    stateless: BTreeMap<GroupId, stateless::Repair>,
+    suspended: BTreeMap<GroupId, state_repair::Repair>,
     catch_ups: catch_up::CatchUps,
     meta: Arc<MetaState>,
     housekeeping: housekeeping::Schedule,
@@ -220,10 +220,10 @@ impl<V: Send + 'static> Driver<V> {
         let mut hints = parts.shared.hints.write().expect("no holder of this lock panics");
         groups.iter().for_each(|(&group, state)| hints.insert(group, Arc::clone(&state.hint)));
         drop(hints);
-        let stateless =
+        let suspended =
             groups.iter().filter(|(_, state)| state.fault().is_some_and(GroupFault::is_lost_state));
         let driver = Self {
-            stateless: stateless.map(|(group, _)| (*group, stateless::Repair::Fetching)).collect(),
+            suspended: suspended.map(|(group, _)| (*group, state_repair::Repair::Fetching)).collect(),
             catch_ups: catch_up::CatchUps::default(),
             replicas: parts.replicas,
             clock: parts.clock,
@@ -371,7 +371,7 @@ impl<V: Send + 'static> Driver<V> {
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
         kotoba_runtime::error!("{}", fault.error(group).report());
-        if self.stateless.remove(&group).is_some() {
+        if self.suspended.remove(&group).is_some() {
             // So that an import under way is not taken for its leader's snapshot.
             self.replicas.stop(group);
         }

@@ -66,7 +66,7 @@ impl<V: Send + 'static> Driver<V> {
         let before = state.hint.leader();
         let is_reported =
             group == GroupId::META || state.layout.database.id.is_default() && state.layout.is_serving();
-        if self.stateless.contains_key(&group) {
+        if self.suspended.contains_key(&group) {
             return;
         }
         state.hint.set_role(report.role, report.term, leader);

@@ -116,7 +116,7 @@ impl<V: Send + 'static> Driver<V> {
         self.shared.hints.write().expect("no holder of this lock panics").remove(&group);
         let queued = self.replicas.queued_writes().len();
         self.commits.forget(group);
-        self.stateless.remove(&group);
+        self.suspended.remove(&group);
         self.replicas.remove(group);
         self.show_writes(queued);
         self.shared.changes.send_modify(|changes| *changes += 1);

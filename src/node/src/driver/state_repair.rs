@@ -38,14 +38,14 @@ impl<V: Send + 'static> Driver<V> {
             // The applier drops these before it takes another state.
             self.submit_entries();
             self.fail(group, &GroupFault::lost_state(problem));
-            self.stateless.insert(group, Repair::Fetching);
+            self.suspended.insert(group, Repair::Fetching);
         }
         is_suspended
     }
 
     /// Each round tries another successor, because that may have no state either.
-    pub(super) fn hand_over_stateless(&mut self, round: usize) {
-        for group in Vec::from_iter(self.stateless.keys().copied()) {
+    pub(super) fn hand_over_suspended(&mut self, round: usize) {
+        for group in Vec::from_iter(self.suspended.keys().copied()) {
             let leads = self
                 .replicas
                 .node()
@@ -65,10 +65,10 @@ impl<V: Send + 'static> Driver<V> {
         reply: oneshot::Sender<bool>,
     ) {
         self.dispatch(group);
-        if matches!(self.stateless.get(&group), Some(Repair::Fetching))
+        if matches!(self.suspended.get(&group), Some(Repair::Fetching))
             && self.replicas.can_resume(group, position.index)
         {
-            self.stateless.insert(group, Repair::Importing(reply));
+            self.suspended.insert(group, Repair::Importing(reply));
             self.applier.send(Job::Install { group, position, file });
         } else {
             _ = reply.send(false);
@@ -80,7 +80,7 @@ impl<V: Send + 'static> Driver<V> {
         &mut self,
         &Reached { group, index: applied, digest, clock, seal }: &Reached,
     ) -> bool {
-        let Some((repair, old)) = self.stateless.remove(&group).zip(self.groups.get(&group)) else {
+        let Some((repair, old)) = self.suspended.remove(&group).zip(self.groups.get(&group)) else {
             return false;
         };
         let (held, committed) = (

@@ -18,8 +18,6 @@ use tokio::sync::watch;
 
 use super::timestamp_age::TimestampAge;
 
-pub(crate) const OVER_QUOTA: &str = "exceeds its quota";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// In use. The default database always is.
@@ -148,11 +146,7 @@ impl DatabaseState {
         if !self.is_over_quota.load(Ordering::Relaxed) || only_deletes() {
             return Ok(());
         }
-        let what = format!(
-            "database {} {OVER_QUOTA}: delete data and shorten the retention of its history, or raise quotaMiB",
-            self.name
-        );
-        Err(ClusterError::new(ErrorCode::TooLarge, what))
+        Err(ClusterError::new(ErrorCode::QuotaExceeded, format!("database {} exceeds its quota", self.name)))
     }
 
     pub fn phase(&self) -> Phase {

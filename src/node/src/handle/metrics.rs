@@ -218,7 +218,11 @@ impl Metrics {
         count("transaction_conflicts", "Commits coordinated here that a conflict aborted", conflicts);
         count("raft_proposals", "Entries that this node appended as a leader", proposals);
         count("raft_proposals_refused", "Entries that it was asked to append and did not", proposals_refused);
-        count("partition_replaced", "Damaged replicas here that were replaced by new ones", replaced);
+        count(
+            "partition_replaced",
+            "Damaged replicas here that were replaced by new ones, or took the state of another",
+            replaced,
+        );
         let differ = "Replicas here that held another state than a majority, and were taken out of service";
         count("partition_differed", differ, differed);
         let refused = "Connections that were not served because clients had too many";

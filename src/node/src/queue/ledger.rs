@@ -321,8 +321,7 @@ impl Ledger {
         let lane = self.lanes.entry(item.way).or_default();
         lane.sent = lane.sent.saturating_sub(1);
         match answer {
-            // A quota can be raised, and this write was acknowledged.
-            Err(error) if !is_refusal(error.code()) || error.what().contains(crate::writes::OVER_QUOTA) => {
+            Err(error) if !is_refusal(error.code()) => {
                 item.state = State::Waiting;
                 lane.ready.insert(number);
                 lane.failed = number;

@@ -38,6 +38,8 @@ pub(super) const fn is_refusal(code: ErrorCode) -> bool {
         | ErrorCode::PeersDown
         | ErrorCode::Conflict
         | ErrorCode::NotRunning => false,
+        // A quota can be raised, and the write was acknowledged.
+        ErrorCode::QuotaExceeded => false,
         // A node or its disk failed. Another replica or a repair delivers the write, which may have been applied already.
         ErrorCode::DataDirInUse
         | ErrorCode::DataDirUnwritable

@@ -16,5 +16,3 @@ pub use outcome::failed;
 pub use pipeline::Pipeline;
 pub use prepare::{Session, Write};
 pub use session::{OwnSession, Turn};
-
-pub(crate) use crate::handle::database::OVER_QUOTA;

@@ -190,6 +190,10 @@ impl Databases {
                         (Ok(()), Some(id)) => return self.wait_for(id, wait).await,
                         (Ok(()), None) => return Ok(()),
                         (Err(DatabaseRefusal::NameTaken), _) => {}
+                        // The source has switched to another layout.
+                        (Err(DatabaseRefusal::Outdated), _)
+                            if source.as_ref().map(|(source, _)| source.current().layout().id)
+                                != origin.and_then(|(origin, _)| origin.layout()) => {}
                         (Err(why), _) => return Err(refusal("create", name, why)),
                     }
                 }

@@ -131,7 +131,9 @@ impl Databases {
         target: LayoutId,
         mut state: ControlState,
     ) -> Result<(), ClusterError> {
-        let mut retention = Retention::decode(state.registers.get(Register::Retention)).unwrap_or_default();
+        let mut retention = Retention::decode(state.registers.get(Register::Retention)).ok_or_else(|| {
+            ClusterError::new(ErrorCode::MalformedValue, "the source's retention policy is damaged")
+        })?;
         retention.holds().clone().keys().for_each(|name| _ = retention.release(name));
         retention.erasing.clear();
         for (register, value) in [

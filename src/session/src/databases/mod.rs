@@ -210,7 +210,7 @@ impl Databases {
     }
 
     fn is_visible(&self, id: DatabaseId, login: &Login) -> bool {
-        id.is_default() || self.resources.users.allows_in(id, login, Some(Role::Reader))
+        id.is_default() || mutant!(M458) || self.resources.users.allows_in(id, login, Some(Role::Reader))
     }
 
     fn directory(&self) -> Arc<Directory> {

@@ -20,30 +20,35 @@ impl TransactionManager {
         partition: PartitionId,
         request: &PageRequest,
     ) -> Result<PageReply, ClusterError> {
-        let (began, mut attempt) = (Instant::now(), 0);
+        let (began, mut attempt, mut cause) = (Instant::now(), 0, "none answers".to_owned());
         while began.elapsed() < self.router.deadline {
             let reply = match self.router.nearest_replica(partition, attempt) {
                 Some(peer) if peer == self.router.peer() => {
-                    self.read_own_page(partition, request.clone()).await.ok()
+                    Some(self.read_own_page(partition, request.clone()).await.map_err(|error| error.what()))
                 }
-                Some(peer) => self
-                    .reads
-                    .send_remote(
-                        peer,
-                        &RemoteRequest::Page(partition, request.clone()),
-                        self.router.deadline / 2,
-                    )
-                    .await
-                    .flatten(),
+                Some(peer) => {
+                    self.reads
+                        .send_remote(
+                            peer,
+                            &RemoteRequest::Page(partition, request.clone()),
+                            self.router.deadline / 2,
+                        )
+                        .await
+                }
                 None => None,
             };
-            if let Some(reply) = reply {
-                return Ok(reply);
+            match reply {
+                Some(Ok(reply)) => return Ok(reply),
+                Some(Err(what)) => cause = what,
+                None => {}
             }
             attempt += 1;
             sleep(backoff::polling(began.elapsed())).await;
         }
-        Err(ClusterError::Unavailable(format!("no replica of partition {} can be read", partition.0)))
+        Err(ClusterError::Unavailable(format!(
+            "no replica of partition {} can be read: {cause}",
+            partition.0
+        )))
     }
 
     pub(crate) async fn read_own_page(
@@ -128,6 +133,6 @@ impl TransactionManager {
                 )
                 .await?;
         }
-        Ok(false)
+        Ok(mutant!(M444))
     }
 }

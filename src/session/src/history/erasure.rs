@@ -324,8 +324,13 @@ impl Transaction {
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             manager.erase(&self.activity, &erasure).await?;
             erasure.stage = Stage::Done(manager.home().await_scrubbed(erasure.wait).await?);
-            _ = tokio::time::timeout(manager.router.deadline / 4, manager.databases()?.catch_up_if_used())
-                .await;
+            let caught_up =
+                tokio::time::timeout(manager.router.deadline / 4, manager.databases()?.catch_up_if_used())
+                    .await;
+            if !matches!(caught_up, Ok(Ok(()))) {
+                let description = "This node may not know the newest branches. SHOW DATABASES YIELD name, branchOf lists them.";
+                self.warn("History.Branched", "The database may have branches.", description.to_owned());
+            }
         }
         let pending = if let Stage::Done(pending) = &erasure.stage { &pending[..] } else { &[] };
         row.push(Value::List(Arc::new(pending.iter().map(|node| text(node)).collect())));

@@ -55,7 +55,7 @@ impl TransactionManager {
             }
             RemoteRequest::ListWithDatabases => Ok(encoded(&self.registry.list())),
             RemoteRequest::Page(partition, request) => {
-                Ok(encoded(&self.read_own_page(partition, request).await.ok()))
+                Ok(encoded(&self.read_own_page(partition, request).await.map_err(|error| error.what())))
             }
             RemoteRequest::Directory => Ok(encoded(&self.databases()?.catch_up().await.is_ok())),
             RemoteRequest::Control => {

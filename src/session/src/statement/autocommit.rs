@@ -41,7 +41,7 @@ impl TransactionManager {
     ) -> Result<(Rows, Freshness), Error> {
         let waiting = reserve_parameters(activity, &parameters)?;
         let (mut statement, plan_memory) = self.parse(activity, text)?;
-        let other = match self.target(&statement) == &*self.database().name {
+        let other = match self.target(&statement)? == &*self.database().name {
             true => None,
             false => Some(Box::pin(self.switch(activity, &mut terms, &mut statement, text)).await?),
         };

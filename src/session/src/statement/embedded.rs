@@ -183,7 +183,7 @@ impl Transaction {
         let result = {
             let running = pin!(async {
                 let (statement, _plan_memory) = self.manager.parse(&activity, text)?;
-                if self.manager.target(&statement) != &*self.manager.database().name {
+                if self.manager.target(&statement)? != &*self.manager.database().name {
                     return Err(second_database().into());
                 }
                 self.manager.authorize(&activity, &statement)?;

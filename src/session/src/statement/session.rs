@@ -143,7 +143,7 @@ impl Session {
             let memory = reserve_parameters(&activity, &parameters)?;
             let mut transaction = activity.within(pin!(self.take_transaction())).await?;
             let (mut statement, plan_memory) = transaction.manager.parse(&activity, text)?;
-            if self.transactions.target(&statement) != &*self.database.name {
+            if self.transactions.target(&statement)? != &*self.database.name {
                 transaction = Box::pin(self.begin_elsewhere(&activity, &mut statement, text)).await?;
             }
             transaction.manager.authorize(&activity, &statement)?;

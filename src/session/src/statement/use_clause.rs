@@ -19,13 +19,22 @@ use crate::{
 
 impl TransactionManager {
     /// The database of a statement that was sent to this one. `system` is the default database, for reading and administration.
-    pub(super) fn target<'a>(&'a self, statement: &'a Statement) -> &'a str {
+    pub(super) fn target<'a>(&'a self, statement: &'a Statement) -> Result<&'a str, Failure> {
+        // Released programs may write under both names of their only database, until an admin allows further ones.
+        let is_alias = || self.database().id.is_default() && !self.settings().allows_create_database();
         match statement.database() {
-            Some(SYSTEM_NAME) => DEFAULT_NAME,
-            Some(name) => name,
+            Some(SYSTEM_NAME) if statement.is_read_only() || statement.is_administration() || is_alias() => {
+                Ok(DEFAULT_NAME)
+            }
+            Some(SYSTEM_NAME) => Err(Failure {
+                code: "Neo.ClientError.Statement.AccessMode",
+                message: "The statement writes, and the database system takes no data: use another one."
+                    .into(),
+            }),
+            Some(name) => Ok(name),
             // It may drop this database.
-            None if statement.is_administration() => DEFAULT_NAME,
-            None => &self.database().name,
+            None if statement.is_administration() => Ok(DEFAULT_NAME),
+            None => Ok(&self.database().name),
         }
     }
 
@@ -40,18 +49,8 @@ impl TransactionManager {
         if matches!(terms.as_of, Some(PointInTime::Position(_))) {
             return Err(one_database("A timestamp or bookmark holds only in its own database").into());
         }
-        // A client of the default database does not get here: released programs may write under both of its names.
-        if statement.database() == Some(SYSTEM_NAME)
-            && !statement.is_read_only()
-            && !statement.is_administration()
-        {
-            let message = "The statement writes, and the database system takes no data: use another one.";
-            return Err(
-                Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() }.into()
-            );
-        }
         let (databases, named) =
-            (self.databases().map_err(failure)?, DatabaseRef::name(self.target(statement)));
+            (self.databases().map_err(failure)?, DatabaseRef::name(self.target(statement)?));
         let other = databases.open(&named, &activity.client.login).await.map_err(failure)?;
         activity.move_to(other.database());
         *statement = other.plans.parse(other.database().id, activity, text)?.0;

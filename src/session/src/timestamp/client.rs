@@ -69,7 +69,10 @@ pub(crate) async fn provide(
         kotoba_runtime::spawn(async move {
             let until = Instant::now() + timestamps.router.deadline;
             let timestamp = Step::LeaderTimestamp
-                .run(group, timestamps.allocate_for(Requester::Leader, until))
+                .run(
+                    timestamps.router.handle.layout.group(group),
+                    timestamps.allocate_for(Requester::Leader, until),
+                )
                 .await
                 .ok();
             // A stopping node needs no timestamp.

@@ -1,11 +1,11 @@
 //! Repartitions the default database back and forth, under the other workloads and their checks.
 
-use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use kotoba_db_cluster::{
+    SessionToken,
     client::{Client, ClientOptions, ReadFrom, Receipt, v1},
     placement::database::{INDEX_GAP, LayoutId},
-    query::{Map, Value},
     raft::Index,
 };
 use madsim::{
@@ -16,10 +16,11 @@ use madsim::{
 };
 use tokio::sync::Semaphore;
 
-use super::{
+use super::super::{
     clients, cluster::Cluster, dice::Dice, load::Load, overseer::Overseer, profile::Profile, scenario::Run,
     wire::Wires,
 };
+use super::jobs::{PATIENCE, await_jobs, list, query};
 use crate::{
     check::{Check, Violation},
     choice::Topic,
@@ -27,14 +28,13 @@ use crate::{
 };
 
 const MACHINE: u8 = 198;
-const PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
-/// Time for a job in a healed cluster, and for a retired layout to be deleted.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a reconnected node is read.
+const CATCH_UP: Duration = Duration::from_secs(1);
 /// Retired layouts make a run slow.
 const COMMANDS_MAX: u64 = 4;
 
-pub(super) struct Repartitioning {
+pub(in super::super) struct Repartitioning {
     machine: NodeHandle,
     /// Held during a command, and closed after the last.
     turn: Arc<Semaphore>,
@@ -43,12 +43,12 @@ pub(super) struct Repartitioning {
 }
 
 /// The partition count of the layout that has a log index. It alternates between two values.
-pub(super) fn partitions_at(profile: &Profile, index: Index) -> u32 {
+pub(in super::super) fn partitions_at(profile: &Profile, index: Index) -> u32 {
     if (index.0 / INDEX_GAP).is_multiple_of(2) { profile.shared.groups } else { profile.other_partitions }
 }
 
 impl Repartitioning {
-    pub(super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Self {
+    pub(in super::super) fn start(cluster: &Arc<Cluster>, overseer: &Overseer, run: &Run) -> Self {
         let (machine, turn) =
             (cluster.client_machine(MACHINE, &run.certificates), Arc::new(Semaphore::new(1)));
         let admin = Admin {
@@ -62,12 +62,12 @@ impl Repartitioning {
     }
 
     /// Waits for the end of the present command and its faults.
-    pub(super) async fn stop(&self) {
+    pub(in super::super) async fn stop(&self) {
         let _turn = self.turn.acquire().await;
         self.turn.close();
     }
 
-    pub(super) async fn finish(self) -> Result<(), Failure> {
+    pub(in super::super) async fn finish(self) -> Result<(), Failure> {
         let Self { machine, task, admin: Admin { cluster, overseer, profile, .. }, .. } = self;
         let checking = machine.spawn(async move {
             task.await.expect("nobody kills the admin")?;
@@ -136,13 +136,20 @@ impl Admin {
 
     /// A request is retried after the switch. A node that has missed some of it must not serve the session an older state.
     async fn within_a_session(&self, client: &Client, statement: &str, serial: u64) -> Result<(), Failure> {
+        let name = format!("session-{serial}");
+        let Ok(marker) = client
+            .execute_as(4 * serial + 1, clients::create(&format!("marker-{serial}"), &name), None)
+            .await
+        else {
+            return Ok(());
+        };
         let Ok(Receipt { cid, .. }) =
-            client.execute_as(3 * serial + 1, clients::create(&format!("session-{serial}"), "0"), None).await
+            client.execute_as(4 * serial + 2, clients::create(&name, "0"), None).await
         else {
             return Ok(());
         };
         let write = |value: u64| {
-            client.execute_as(3 * serial + 1 + value, clients::update(&cid, &value.to_string()), None)
+            client.execute_as(4 * serial + 2 + value, clients::update(&cid, &value.to_string()), None)
         };
         let Ok(first) = write(1).await else { return Ok(()) };
         let (nodes, wires, is_isolated) = (self.cluster.nodes(), simulator::<Wires>(), self.below(2) == 0);
@@ -155,21 +162,27 @@ impl Admin {
                 .filter(|other| *other != victim.id && (is_isolated || Some(*other) != oracle))
         };
         others().for_each(|other| wires.cut(other, victim.id));
-        let reader = Client::connect(vec![victim.address.to_string()], clients::options(&self.profile))
-            .await
-            .expect("the address is good");
         query(client, statement).await;
+        // A new client each time, because one that knows the other nodes would prefer them.
+        let session_at_victim = async |written: &Receipt| {
+            let reader =
+                Client::connect(vec![victim.address.to_string()], clients::options(&self.profile)).await;
+            let mut session = SessionToken::default();
+            session.saw(written.partition, written.index);
+            (
+                reader.expect("the address is good"),
+                ReadFrom { session, ..ReadFrom::with(v1::Consistency::Session) },
+            )
+        };
         let read = async |written: &Receipt, expected: &str| {
-            let from = ReadFrom { min_index: written.index, ..ReadFrom::with(v1::Consistency::Session) };
+            let (reader, from) = session_at_victim(written).await;
             let Ok(Ok(found)) = timeout(4 * POLL, reader.entity(&cid, from)).await else { return Ok(()) };
             let value = found.map(|entity| clients::value_of(&entity.properties));
             if value.as_deref() == Some(expected) {
                 return Ok(());
             }
-            Err(Violation::new(
-                Check::Linearizability,
-                format!("a session has written {expected}, and reads {value:?} at {}", victim.name()),
-            ))
+            let what = format!("a session has written {expected}, and reads {value:?} at {}", victim.name());
+            Err(Violation::new(Check::Linearizability, what))
         };
         let checking = async {
             read(&first, "1").await?;
@@ -188,73 +201,33 @@ impl Admin {
         };
         let verdict = timeout(PATIENCE, checking).await.unwrap_or(Ok(()));
         others().for_each(|other| wires.mend(other, victim.id));
-        Ok(verdict?)
+        verdict?;
+        // The node learns of the switch before its new replicas have their data.
+        let mended = Instant::now();
+        while mended.elapsed() < CATCH_UP {
+            let (reader, from) = session_at_victim(&marker).await;
+            let search = v1::QueryRequest {
+                options: from.options(),
+                query: Some(clients::search(&name)),
+                ..Default::default()
+            };
+            if let Ok(Ok(found)) = timeout(POLL, reader.query(search)).await
+                && found.entities.is_empty()
+                && !found.cut
+            {
+                let what = format!("a session does not find its own node at {}", victim.name());
+                return Err(Violation::new(Check::Linearizability, what).into());
+            }
+            sleep(POLL / 5).await;
+        }
+        Ok(())
     }
 }
 
 /// A new client. An older one is refused when it reads partition by partition.
-pub(super) async fn connect(cluster: &Cluster, profile: &Profile) -> Client {
+pub(in super::super) async fn connect(cluster: &Cluster, profile: &Profile) -> Client {
     let addresses = cluster.nodes().iter().map(|node| node.address.to_string()).collect();
     let client =
         Client::connect(addresses, ClientOptions { client_id: None, ..clients::options(profile) }).await;
     client.expect("addresses and certificates are good")
-}
-
-async fn query(client: &Client, statement: &str) -> Option<Vec<Vec<Value>>> {
-    Some(timeout(PATIENCE, client.cypher(statement, &Map::default())).await.ok()?.ok()?.rows)
-}
-
-#[derive(Debug)]
-pub(super) struct Listed {
-    id: i64,
-    partitions: Option<i64>,
-    has_job: bool,
-}
-
-/// All databases, if the node answers. No copy may have failed, except by faults or a command.
-pub(super) async fn list(client: &Client) -> Result<Option<Vec<Listed>>, Failure> {
-    let listing = "CALL dbms.databases() YIELD id, partitions, currentStatus, statusMessage WHERE id IS NOT NULL \
-        RETURN id, partitions, currentStatus IN ['online', 'offline'] AS isIdle, statusMessage \
-        UNION CALL dbms.droppedDatabases() YIELD id, partitions RETURN id, partitions, true AS isIdle, '' AS statusMessage";
-    let parse = |row: Vec<Value>| {
-        let [Value::Integer(id), partitions, Value::Boolean(is_idle), Value::String(message)] = &row[..]
-        else {
-            panic!("{row:?} is no database")
-        };
-        if message.contains("cancelled")
-            && !["disk", "ALTER DATABASE", "dropped", "purged", "repeatedly"]
-                .iter()
-                .any(|reason| message.contains(reason))
-        {
-            return Err(Violation::new(Check::Liveness, format!("database {id}: {message}")).into());
-        }
-        let partitions = if let Value::Integer(count) = partitions { Some(*count) } else { None };
-        Ok(Listed { id: *id, partitions, has_job: !is_idle || message.contains("copying") })
-    };
-    query(client, listing).await.map(|rows| rows.into_iter().map(parse).collect()).transpose()
-}
-
-/// Waits until no job is unfinished, and the nodes hold the groups of the listed databases and no others.
-pub(super) async fn await_jobs(client: &Client, overseer: &Overseer) -> Result<(), Failure> {
-    let began = Instant::now();
-    loop {
-        let (listed, held) = (list(client).await?.unwrap_or_default(), overseer.held_groups());
-        let controls =
-            held.iter().filter(|group| group.is_control()).map(|group| i64::from(LayoutId::of(*group).0));
-        if listed.iter().all(|database| !database.has_job)
-            && controls.eq(BTreeSet::from_iter(listed.iter().map(|database| database.id)))
-            && listed.iter().map(|database| 1 + database.partitions.unwrap_or(0)).sum::<i64>()
-                == held.len() as i64
-        {
-            return Ok(());
-        }
-        if began.elapsed() > WAIT_TIMEOUT {
-            return Err(Violation::new(
-                Check::Liveness,
-                format!("the databases are {listed:?}, and the nodes hold {held:?}"),
-            )
-            .into());
-        }
-        sleep(Duration::from_millis(500)).await;
-    }
 }

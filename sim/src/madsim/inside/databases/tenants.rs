@@ -25,10 +25,10 @@ use madsim::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, repartitioning,
-    scenario::Run, verdict,
+use super::super::{
+    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, scenario::Run, verdict,
 };
+use super::jobs;
 use crate::{
     check::{Check, Violation},
     choice::Topic,
@@ -68,9 +68,9 @@ struct Tenant {
     doubtful: BTreeSet<i64>,
 }
 
-pub(super) struct Tenants(NodeHandle, Vec<Tenant>);
+pub(in super::super) struct Tenants(NodeHandle, Vec<Tenant>);
 
-pub(super) struct RunningTenants {
+pub(in super::super) struct RunningTenants {
     machine: NodeHandle,
     is_stopping: Arc<AtomicBool>,
     running: Vec<JoinHandle<Result<Tenant, Failure>>>,
@@ -82,7 +82,7 @@ fn violation(check: Check, what: String) -> Failure {
 
 impl Tenants {
     /// Gives each tenant a database with a write, before there are faults.
-    pub(super) async fn create(cluster: &Arc<Cluster>, run: &Run) -> Result<Self, Failure> {
+    pub(in super::super) async fn create(cluster: &Arc<Cluster>, run: &Run) -> Result<Self, Failure> {
         let machine = cluster.client_machine(MACHINE, &run.certificates);
         let (cluster, conditions, dice) = (Arc::clone(cluster), run.conditions.clone(), run.dice.clone());
         let options = ClientOptions { client_id: None, ..clients::options(&run.profile) };
@@ -105,6 +105,7 @@ impl Tenants {
                     dropped: Vec::new(),
                     doubtful: BTreeSet::new(),
                 };
+                tenant.check_names().await?;
                 tenant.create(0).await?;
                 tenant.write(0).await?;
                 tenants.push(tenant);
@@ -114,7 +115,7 @@ impl Tenants {
         Ok(Self(machine, creating.await.expect("nobody kills the tenants")?))
     }
 
-    pub(super) fn start(self) -> RunningTenants {
+    pub(in super::super) fn start(self) -> RunningTenants {
         let (Self(machine, tenants), is_stopping) = (self, Arc::new(AtomicBool::new(false)));
         let running =
             tenants.into_iter().map(|tenant| machine.spawn(tenant.run(Arc::clone(&is_stopping)))).collect();
@@ -123,14 +124,14 @@ impl Tenants {
 }
 
 impl RunningTenants {
-    pub(super) async fn finish(self, overseer: &Overseer) -> Result<(), Failure> {
+    pub(in super::super) async fn finish(self, overseer: &Overseer) -> Result<(), Failure> {
         self.is_stopping.store(true, Relaxed);
         let (mut tenants, overseer) = (Vec::new(), overseer.clone());
         for running in self.running {
             tenants.push(running.await.expect("nobody kills the tenants")?);
         }
         let checking = self.machine.spawn(async move {
-            repartitioning::await_jobs(&tenants[0].clients[0], &overseer).await?;
+            jobs::await_jobs(&tenants[0].clients[0], &overseer).await?;
             for tenant in tenants {
                 tenant.verify().await?;
             }
@@ -187,6 +188,14 @@ impl Tenant {
         if self.below(2) == 0 { self.write(other).await } else { self.read(other).await.map(drop) }
     }
 
+    async fn check_names(&self) -> Result<(), Failure> {
+        let name = ["a/../b", "../up", "a\\b", "a b", "system2", "a#1"][self.below(6)];
+        match self.send(0, &format!("CREATE DATABASE `{name}`")).await {
+            Ok(_) => Err(violation(Check::Invariant, format!("a database has the name {name}"))),
+            Err(_) => Ok(()),
+        }
+    }
+
     async fn create(&mut self, node: usize) -> Result<(), Failure> {
         let (partitions, wait) = ([1, 1, 2, 3][self.below(4)], ["", "", "", "NOWAIT"][self.below(4)]);
         let statement =
@@ -199,7 +208,7 @@ impl Tenant {
 
     /// This changes no contents, so its outcome does not matter. The next steps run beside the copy.
     async fn repartition(&self, node: usize) -> Result<(), Failure> {
-        repartitioning::list(&self.clients[node]).await?;
+        jobs::list(&self.clients[node]).await?;
         if self
             .send(node, &format!("ALTER DATABASE $name SET OPTION partitions {} NOWAIT", 1 + self.below(3)))
             .await
@@ -333,7 +342,13 @@ impl Tenant {
     /// Returns whether the read was answered.
     async fn read(&mut self, node: usize) -> Result<bool, Failure> {
         let result = self
-            .send(node, &format!("USE {} MATCH (n) RETURN n.serial AS serial ORDER BY serial", self.name))
+            .send(
+                node,
+                &format!(
+                    "USE {} MATCH (n) RETURN n.serial AS serial ORDER BY serial",
+                    self.name.to_uppercase()
+                ),
+            )
             .await;
         self.check_existence(&result, "tenant-reads")?;
         let (Ok(mut seen), Some(contents)) = (result, &mut self.current) else { return Ok(false) };
@@ -404,7 +419,7 @@ impl Tenant {
             }
         }
         let client = self.clients[0]
-            .database(&self.name)
+            .database(&self.name.to_uppercase())
             .await
             .map_err(|error| violation(Check::Liveness, error.to_string()))?;
         verdict::serves(&client).await?;

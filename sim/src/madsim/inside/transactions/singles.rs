@@ -12,7 +12,7 @@ use kotoba_db_cluster::{
 use madsim::time::sleep;
 
 use super::{
-    super::{clients::now, repartitioning, swarm::Feature},
+    super::{clients::now, databases::repartitioning, swarm::Feature},
     convert,
     journal::{Phase, Request},
     worker::{Turn, Worker},

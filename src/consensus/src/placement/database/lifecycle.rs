@@ -62,7 +62,9 @@ impl Directory {
             // Only the coordinator that paused the database knows how little is left to copy.
             Switching => JobStep::Propose(DatabaseCommand::Resume(id, epoch)),
             _ if let Some((layout, _)) = expired => JobStep::Propose(DatabaseCommand::Delete(*layout)),
-            Dropped if kept_until? <= now => JobStep::Propose(DatabaseCommand::Purge(id, epoch)),
+            Dropped if kept_until? <= now || mutant!(M454) => {
+                JobStep::Propose(DatabaseCommand::Purge(id, epoch))
+            }
             Dropped | Failed => return None,
             Loading | Online => {
                 let copy = database.copy.clone()?;
@@ -253,6 +255,12 @@ impl Directory {
         layout: &NewLayout,
         options: DatabaseOptions,
     ) -> Option<()> {
+        self.last_id.0 -= u32::from(
+            mutant!(M453)
+                && self.last_id.0 > 0
+                && self.is_deleted(self.last_id)
+                && self.is_purged(DatabaseId(self.last_id.0)),
+        );
         let id = DatabaseId(self.last_id.0 + 1);
         let control_founders = add_group(state, id.control(), &layout.voters[0]);
         let parent = layout.source.and_then(|(source, _)| source.layout()).map(|source| self.owner(source));

@@ -87,7 +87,11 @@ impl Services {
             }
             None
         });
-        parts(Box::new(router.reads.snapshot(partition, format)?.chain(delivered))).await
+        let other = (kotoba_base::mutant!(M460) && stated < Some(FeatureLevel::COMMIT_IDS))
+            .then(|| self.others().values().last().cloned())
+            .flatten();
+        let reads = &other.as_ref().map_or(router, |other| &other.router).reads;
+        parts(Box::new(reads.snapshot(partition, format)?.chain(delivered))).await
     }
 }
 
