@@ -7,7 +7,7 @@ use kotoba_db_cluster::{
     placement::database::LayoutId,
     query::{Map, Value},
 };
-use madsim::time::{Instant, sleep, timeout};
+use madsim::time::{TimeHandle, sleep, timeout};
 
 use super::super::overseer::Overseer;
 use crate::{
@@ -55,7 +55,7 @@ pub(super) async fn list(client: &Client) -> Result<Option<Vec<Listed>>, Failure
 
 /// Waits until no job is unfinished, and the nodes hold the groups of the listed databases and no others.
 pub(super) async fn await_jobs(client: &Client, overseer: &Overseer) -> Result<(), Failure> {
-    let began = Instant::now();
+    let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     loop {
         let (listed, held) = (list(client).await?.unwrap_or_default(), overseer.held_groups());
         let controls =
@@ -67,7 +67,7 @@ pub(super) async fn await_jobs(client: &Client, overseer: &Overseer) -> Result<(
         {
             return Ok(());
         }
-        if began.elapsed() > WAIT_TIMEOUT {
+        if TimeHandle::current().elapsed() > end {
             return Err(Violation::new(
                 Check::Liveness,
                 format!("the databases are {listed:?}, and the nodes hold {held:?}"),

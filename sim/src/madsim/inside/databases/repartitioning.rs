@@ -12,7 +12,7 @@ use madsim::{
     plugin::simulator,
     runtime::NodeHandle,
     task::JoinHandle,
-    time::{Instant, sleep, timeout},
+    time::{TimeHandle, sleep, timeout},
 };
 use tokio::sync::Semaphore;
 
@@ -203,8 +203,8 @@ impl Admin {
         others().for_each(|other| wires.mend(other, victim.id));
         verdict?;
         // The node learns of the switch before its new replicas have their data.
-        let mended = Instant::now();
-        while mended.elapsed() < CATCH_UP {
+        let end = TimeHandle::current().elapsed() + CATCH_UP;
+        while TimeHandle::current().elapsed() < end {
             let (reader, from) = session_at_victim(&marker).await;
             let search = v1::QueryRequest {
                 options: from.options(),

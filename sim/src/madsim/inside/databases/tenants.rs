@@ -22,7 +22,7 @@ use kotoba_db_cluster::{
 use madsim::{
     runtime::NodeHandle,
     task::JoinHandle,
-    time::{Instant, sleep, timeout},
+    time::{TimeHandle, sleep, timeout},
 };
 
 use super::super::{
@@ -311,7 +311,7 @@ impl Tenant {
         match (result, &mut self.current) {
             (Ok(_), Some(contents)) => _ = contents.present.insert(self.serial),
             (Err(error), _) if error.code().effect() == Effect::Unknown => {
-                _ = self.doubtful.insert(self.serial)
+                _ = self.doubtful.insert(self.serial);
             }
             _ => {}
         }
@@ -406,10 +406,10 @@ impl Tenant {
         if self.current.is_none() {
             return Ok(());
         }
-        let began = Instant::now();
+        let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
         for node in 0..self.clients.len() {
             while !self.read(node).await? {
-                if began.elapsed() > WAIT_TIMEOUT {
+                if TimeHandle::current().elapsed() > end {
                     return Err(violation(
                         Check::Liveness,
                         format!("{} cannot be read at node {}", self.name, node + 1),
