@@ -327,11 +327,11 @@ struct DigestRequest<'a> {
 
 impl DigestRequest<'_> {
     /// Returns when a member is unreachable, or much slower than the fastest.
-    async fn timeout(&self, address: &str, patience: Duration) -> ClusterError {
+    async fn timeout(&self, address: &str, apply_timeout: Duration) -> ClusterError {
         for round in 1_u64.. {
             sleep(ABSENCE).await;
             let elapsed = self.began.elapsed();
-            if self.fastest.get().is_some_and(|fastest| elapsed > *fastest * SLOWDOWN_MAX + patience)
+            if self.fastest.get().is_some_and(|fastest| elapsed > *fastest * SLOWDOWN_MAX + apply_timeout)
                 || is_unreachable(self.client, address).await
             {
                 break;
@@ -347,13 +347,13 @@ impl DigestRequest<'_> {
         ClusterError::new(ErrorCode::Unavailable, format!("node {address} did not answer in time"))
     }
 
-    async fn send(&self, address: &str, patience: Duration) -> Result<String, Silence> {
+    async fn send(&self, address: &str, apply_timeout: Duration) -> Result<String, Silence> {
         let &Self { client, partition, log_index, began, .. } = self;
         loop {
             let answer = tokio::select! {
                 biased;
                 answer = client.await_digest(address, partition, log_index) => answer,
-                error = self.timeout(address, patience) => Err(error),
+                error = self.timeout(address, apply_timeout) => Err(error),
             };
             let last = match answer {
                 Ok(answer) if answer.ready => {
@@ -372,7 +372,7 @@ impl DigestRequest<'_> {
                 }
                 Err(error) => return Err(Silence::Refused(error)),
             };
-            if began.elapsed() >= patience {
+            if began.elapsed() >= apply_timeout {
                 let what = format!("{} in time", last.trim_end_matches(" in time"));
                 return Err(Silence::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
             }

@@ -37,7 +37,7 @@ const FENCED_MESSAGES_MAX: f64 = 10.0;
 
 /// Databases of one partition, each with one client.
 const DATABASES_MIN: usize = 36;
-const DATABASES_A_NODE: usize = 4;
+const DATABASES_PER_NODE: usize = 4;
 /// Statements of each of those clients. With few, the counts would be those of clients that start in step.
 const TENANT_STATEMENTS: usize = 100;
 
@@ -112,7 +112,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.run_all(READ, 1).await?;
     stage.statements_min = TENANT_STATEMENTS;
     // A node with more clients has more statements in each message.
-    let counts = BTreeSet::from([stage.clients.len(), DATABASES_A_NODE * cluster.nodes().len()]);
+    let counts = BTreeSet::from([stage.clients.len(), DATABASES_PER_NODE * cluster.nodes().len()]);
     for count in counts.into_iter().rev() {
         stage.clients.truncate(count);
         stage.measure(&format!("lookup in {count} databases"), READ, 1).await?;
@@ -125,7 +125,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
 async fn create_databases(clients: Vec<Client>) -> Result<Vec<Client>, ClusterError> {
     let (names, mut tenants) = (
         Vec::from_iter(
-            (0..DATABASES_MIN.max(DATABASES_A_NODE * clients.len())).map(|number| format!("db{number}")),
+            (0..DATABASES_MIN.max(DATABASES_PER_NODE * clients.len())).map(|number| format!("db{number}")),
         ),
         Vec::new(),
     );

@@ -35,8 +35,8 @@ impl CatchUps {
 }
 
 impl<V: Send + 'static> Driver<V> {
-    /// Whether a compaction up to `durable` must spare a follower's entries. A catch-up ends only here: a follower that is nearly
-    /// up to date would still be overtaken.
+    /// Whether a compaction up to `durable` must spare a follower's entries. It also ends the catch-ups that have passed
+    /// `durable`. Ending one earlier would let compaction purge entries that the follower still needs.
     pub(super) fn is_catching_up(&mut self, group: GroupId, durable: Index) -> bool {
         let (Some(leader), followers) = (self.replicas.node().replica(group), &mut self.catch_ups.followers)
         else {

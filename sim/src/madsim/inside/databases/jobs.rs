@@ -15,12 +15,12 @@ use crate::{
     madsim::outcome::Failure,
 };
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a job in a healed cluster, and for a retired layout to be deleted.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) async fn query(client: &Client, statement: &str) -> Option<Vec<Vec<Value>>> {
-    Some(timeout(PATIENCE, client.cypher(statement, &Map::default())).await.ok()?.ok()?.rows)
+    Some(timeout(QUERY_TIMEOUT, client.cypher(statement, &Map::default())).await.ok()?.ok()?.rows)
 }
 
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use super::super::{
     clients, cluster::Cluster, dice::Dice, load::Load, overseer::Overseer, profile::Profile, scenario::Run,
     wire::Wires,
 };
-use super::jobs::{PATIENCE, await_jobs, list, query};
+use super::jobs::{QUERY_TIMEOUT, await_jobs, list, query};
 use crate::{
     check::{Check, Violation},
     choice::Topic,
@@ -199,7 +199,7 @@ impl Admin {
                 Err(_) => Ok(()),
             }
         };
-        let verdict = timeout(PATIENCE, checking).await.unwrap_or(Ok(()));
+        let verdict = timeout(QUERY_TIMEOUT, checking).await.unwrap_or(Ok(()));
         others().for_each(|other| wires.mend(other, victim.id));
         verdict?;
         // The node learns of the switch before its new replicas have their data.

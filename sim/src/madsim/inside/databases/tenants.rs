@@ -40,7 +40,7 @@ const TENANTS: u32 = 2;
 /// The steps of a tenant. It takes the rest after the faults, or stops early.
 const STEPS: std::ops::Range<u32> = 12..80;
 /// How long a tenant waits for a statement.
-const PATIENCE: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for anything that must happen.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -391,8 +391,10 @@ impl Tenant {
         self.cluster.tell("tenant", &format!("{} at node {}: {statement}", self.name, node + 1));
         let parameters = Map::from([("name".into(), Value::String(self.name.as_str().into()))]);
         let late = |_| ClusterError::new(ErrorCode::UnknownOutcome, "the tenant has stopped waiting");
-        let rows =
-            timeout(PATIENCE, self.clients[node].cypher(statement, &parameters)).await.map_err(late)??.rows;
+        let rows = timeout(QUERY_TIMEOUT, self.clients[node].cypher(statement, &parameters))
+            .await
+            .map_err(late)??
+            .rows;
         Ok(rows.iter().map(|row| if let Value::Integer(number) = row[0] { number } else { -1 }).collect())
     }
 
