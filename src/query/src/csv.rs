@@ -21,6 +21,12 @@ pub trait CsvFiles: Debug + Send + Sync {
     /// # Errors
     /// If the URL is malformed or not allowed.
     fn open(&self, url: &str, format: CsvFormat) -> Result<Box<dyn CsvReader>, Failure>;
+
+    /// A reader each of whose pages has one string: the next part of the file's text.
+    #[doc(hidden)]
+    fn open_text(&self, _url: &str) -> Result<Box<dyn CsvReader>, Failure> {
+        Err(Failure::external_resource("This graph reads only CSV files".into()))
+    }
 }
 
 /// An open file. Dropping it stops all work on it.

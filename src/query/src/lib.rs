@@ -12,6 +12,7 @@
 //! | `projection` | a graph in memory, laid out for traversals and scans |
 //! | `eval` | evaluates expressions |
 //! | `procedures` | the registry of what `CALL` finds |
+//! | `gds` | named graphs and their algorithms |
 //! | `search` | full-text and vector search |
 //! | `meter` | accounting of work and memory |
 //! | `temporal` | dates, times and durations |
@@ -30,6 +31,8 @@ mod eval;
 mod excerpt;
 mod executor;
 mod fragment;
+#[doc(hidden)]
+pub mod gds;
 mod graph;
 mod literal;
 mod memory;
@@ -106,7 +109,10 @@ pub use self::{
 pub use self::{
     effect::Effect,
     eval::Same,
-    graph::{BoxFuture, PreciseGraph, PreciseRead, RelationshipsBetween, Selection},
+    graph::{
+        BoxFuture, PreciseGraph, PreciseRead, ProcedureHost, RelationshipsBetween, Selection, SideKind,
+        SideTransaction,
+    },
     literal::Literal,
     meter::map_bytes,
     parser::{before_password, outline},

@@ -36,6 +36,8 @@ pub struct Statement {
     database: Option<Arc<str>>,
     latest: Latest,
     checks: Option<Arc<Checks>>,
+    /// Its text, if that defines a named graph.
+    text: Option<Arc<str>>,
 }
 
 impl Statement {
@@ -90,8 +92,10 @@ impl Statement {
                     ));
                 }
                 let mut bound = bind(&tree, procedures)?;
+                let projects = operators(&bound.plan).any(crate::gds::is_finalizer);
                 Ok(Self {
                     checks: Checks::new(text, std::mem::take(&mut bound.findings)).map(Arc::new),
+                    text: projects.then(|| text.into()),
                     bound: Arc::new(bound),
                     mode: tree.mode,
                     database: tree.database.as_ref().map(|name| Arc::clone(&name.text)),
@@ -100,6 +104,15 @@ impl Statement {
             })
         };
         parse().map_err(|error: Error| error.locate(text))
+    }
+
+    /// Whether it begins with `EXPLAIN`, `PROFILE` or `AS OF`.
+    pub(crate) fn has_prefix(&self) -> bool {
+        self.mode != Mode::Run || self.bound.as_of.is_some()
+    }
+
+    pub(crate) fn into_bound(self) -> Arc<BoundStatement> {
+        self.bound
     }
 
     /// The names of its columns. A statement that only writes has none.
@@ -154,7 +167,9 @@ impl Statement {
     #[doc(hidden)]
     pub fn is_replayable(&self) -> bool {
         let is_external = |operator: &Operator| match operator {
-            Operator::Procedure { procedure, .. } => procedure.of_graph().is_some(),
+            Operator::Procedure { procedure, .. } => {
+                procedure.of_graph().is_some() || procedure.handler().is_some() && !procedure.is_repeatable()
+            }
             operator => matches!(operator, Operator::LoadCsv(_)),
         };
         self.mode == Mode::Run
@@ -238,6 +253,7 @@ impl Statement {
             session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;
         }
         (session.run.schema, session.run.temporary_files) = (schema, session.graph.temporary_files());
+        session.run.named_graphs.text.clone_from(&self.text);
         if let Some(projection) = projection {
             session.as_dyn().use_projection(projection, Arc::clone(&planned.annotations), plan);
         }
@@ -414,7 +430,7 @@ impl<G: Graph> Cursor<G> {
     /// Runs a statement that writes to its end.
     #[doc(hidden)]
     pub async fn discard_rows(&mut self) -> Result<(), Error> {
-        while !self.is_complete && self.kind != Kind::Read {
+        while !self.is_complete && self.bound.effect != Effect::Read {
             self.next_batch(usize::MAX).await?;
         }
         Ok(())

@@ -34,6 +34,7 @@ impl TransactionManager {
             let has_settings = readable.min(shared.level()) >= FeatureLevel::COMMIT_IDS;
             let registers = || {
                 let mut registers = Arc::unwrap_or_clone(database.registers());
+                registers.remove_transient();
                 Arc::unwrap_or_clone(self.users.accounts()?).save_for(database.id, &mut registers);
                 // Even empty settings tell a restore that the backup implies no older defaults.
                 if has_settings {

@@ -26,6 +26,7 @@ pub mod fuzzing;
 pub mod history;
 mod locks;
 mod peer_requests;
+mod procedure_host;
 mod projection;
 mod read;
 mod read_only;
@@ -119,6 +120,7 @@ pub struct TransactionManager {
     id_allocator: IdAllocator,
     locks: Arc<LockService>,
     plans: Arc<PlanCache>,
+    graph_cache: Arc<procedure_host::GraphCache>,
     schema: SchemaCache,
     cardinality: CardinalityEstimator,
     known_labels: read::names::KnownLabels,
@@ -152,6 +154,7 @@ struct NodeResources {
     search_pool: Pool,
     projection_memory: Arc<ProjectionMemory>,
     plans: Arc<PlanCache>,
+    graph_cache: Arc<procedure_host::GraphCache>,
     scheduler: Arc<Scheduler>,
     files: Arc<StatementFiles>,
     registry: Arc<Registry>,
@@ -177,6 +180,7 @@ impl TransactionManager {
             search_pool,
             projection_memory,
             plans,
+            graph_cache,
             scheduler,
             files,
             registry,
@@ -251,6 +255,7 @@ impl TransactionManager {
             id_allocator,
             locks,
             plans,
+            graph_cache,
             known_labels: read::names::KnownLabels::default(),
             projection,
             search: SearchService::new(search_pool),

@@ -937,4 +937,10 @@ mutants! {
         "an open transaction in another database";
     M460 Databases Safety "a released backup client gets the rows of another database",
         "a backup at feature level 9";
+    M461 Node Safety "a named graph does not hold its snapshot",
+        "a retention that is shorter than the graph's life";
+    M462 Node Safety "a named graph is rebuilt from the present",
+        "a write after the projection, and a call at another node";
+    M463 Node Safety "a cached named graph outlives an erasure",
+        "an erasure of a projected node";
 }

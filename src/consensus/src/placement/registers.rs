@@ -24,6 +24,9 @@ pub enum Register {
     /// Earlier states of the catalogue. From feature level 10.
     #[doc(hidden)]
     SchemaHistory,
+    /// The definitions of named graphs. From feature level 10.
+    #[doc(hidden)]
+    NamedGraphs,
 }
 
 /// All values.
@@ -91,6 +94,12 @@ impl Registers {
     #[doc(hidden)]
     pub fn set(&mut self, register: Register, value: Vec<u8>) {
         self.apply(RegisterChange { register, read: self.version, writer: 0, value });
+    }
+
+    /// Removes what backups and branches do not get.
+    #[doc(hidden)]
+    pub fn remove_transient(&mut self) {
+        self.values.remove(&Register::NamedGraphs);
     }
 
     /// Whether a program needs feature level 10 to read them.

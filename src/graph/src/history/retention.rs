@@ -69,9 +69,15 @@ impl Retention {
     /// Drops the expired holds, and raises the horizon as far as the period and the other holds allow. The anchors tell which
     /// timestamps a new oracle has skipped.
     pub fn advance(&mut self, now: Timestamp, anchors: &TimeAnchors) {
+        self.advance_up_to(None, now, anchors);
+    }
+
+    /// The same with one more snapshot that is held.
+    #[doc(hidden)]
+    pub fn advance_up_to(&mut self, limit: Option<Timestamp>, now: Timestamp, anchors: &TimeAnchors) {
         self.holds.retain(|_, hold| hold.expires.0 > anchors.without_skips(hold.timestamp.0, now.0));
         if let Some(period) = self.period {
-            let held = self.holds.values().map(|hold| hold.timestamp);
+            let held = self.holds.values().map(|hold| hold.timestamp).chain(limit);
             self.horizon =
                 held.fold(Timestamp(anchors.before(now.0, period)), Timestamp::min).max(self.horizon);
         }

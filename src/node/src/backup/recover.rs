@@ -300,6 +300,7 @@ impl Survivors {
             own.set(Register::Settings, cluster.get(Register::Settings).to_vec());
         }
         Accounts::decode(cluster.get(Register::Users))?.save_for(self.1, &mut own);
+        own.remove_transient();
         Ok(own)
     }
 

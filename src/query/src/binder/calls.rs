@@ -52,7 +52,9 @@ impl Binder<'_> {
     }
 
     fn named(&self, call: &ProcedureCall, at: usize) -> Result<Arc<Procedure>, Error> {
-        let Some(procedure) = self.procedures.named(&call.name) else {
+        let Some(procedure) =
+            self.procedures.named(&call.name).filter(|found| self.is_built_in || !found.is_internal())
+        else {
             let message = format!("There is no procedure {}: SHOW PROCEDURES lists them", call.name);
             return Err(Error::compile(Error::PROCEDURE, "ProcedureNotFound", at, message));
         };
@@ -152,6 +154,7 @@ impl Binder<'_> {
         columns: Vec<(usize, Slot)>,
     ) -> Result<(), Error> {
         let mut inner = self.inner(Scope { width: self.scope.width, ..Scope::default() });
+        inner.is_built_in = true;
         let values = procedure.arguments.iter().zip(arguments);
         let values =
             Vec::from_iter(values.map(|((name, _), value)| (inner.scope.define(name, Type::ANY), value)));

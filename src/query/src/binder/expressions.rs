@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use super::{
     super::{
-        context::Context,
         error::Error,
-        eval::{AggregateKind, Kind, function},
+        eval::{AggregateKind, Kind, function, functions::Implementation},
         parser::ast::{Expression, ExpressionKind, MapItem, Name, Quantifier},
         plan::{Expr, Operator, ProjectedEntry},
-        temporal,
+        procedures::is_internal,
         value::Value,
     },
     Binder, Type,
@@ -281,12 +280,27 @@ impl Binder<'_> {
             bound.push(argument);
             kinds.push(kind);
         }
-        let Some(function) = function(name) else { return temporal_call(expression.at, name, bound) };
-        let (fewest, most) = function.arguments;
-        if !(fewest..=most).contains(&bound.len()) {
-            let count = if fewest == most { fewest.to_string() } else { format!("{fewest} to {most}") };
-            let message = format!("{}() takes {count} arguments, not {}", function.name, bound.len());
-            return Err(Error::syntax("InvalidNumberOfArguments", expression.at, message));
+        let unknown =
+            || Error::syntax("UnknownFunction", expression.at, format!("There is no function {name}()"));
+        let function = function(name)
+            .filter(|function| self.is_built_in || !is_internal(function.name))
+            .ok_or_else(unknown)?;
+        if let Implementation::Temporal = function.implementation {
+            return Ok((Expr::Temporal(name.to_lowercase().into(), bound), Type::ANY));
+        }
+        function.check_count(bound.len(), expression.at)?;
+        match function.implementation {
+            Implementation::Scalar(_) => {}
+            Implementation::Cypher(_) => {
+                return Ok((self.expand_function(function, bound)?, Type::of(function.result)));
+            }
+            _ => {
+                return Err(Error::syntax(
+                    "UnknownFunction",
+                    expression.at,
+                    format!("{name}() is written as {}", function.signature),
+                ));
+            }
         }
         if let Some(first) = kinds.first().filter(|first| !first.kind.meets(function.accepts)) {
             let message = format!("{}() does not take {}", function.name, first.name());
@@ -327,13 +341,4 @@ pub(super) fn is_aggregate(expression: &Expression) -> bool {
         ExpressionKind::Function { name, .. } => AggregateKind::named(name).is_some(),
         _ => false,
     }
-}
-
-fn temporal_call(at: usize, name: &str, arguments: Vec<Expr>) -> Result<(Expr, Type), Error> {
-    let name = name.to_lowercase();
-    if temporal::call(&name, &[], &Context::default().now).is_some() {
-        return Ok((Expr::Temporal(name.into(), arguments), Type::ANY));
-    }
-    let message = format!("There is no function {name}()");
-    Err(Error::syntax("UnknownFunction", at, message))
 }

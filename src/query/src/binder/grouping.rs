@@ -191,6 +191,8 @@ impl Binder<'_> {
             return Err(Error::syntax("UndefinedVariable", expression.at, message));
         };
         grouping.next = Some(slot + 1);
+        let slot =
+            if aggregate.kind == AggregateKind::Project { self.finalize_projection(slot) } else { slot };
         let variable = Variable { slot, kind: kind.clone() };
         grouping.written.extend(defines_slots(expression).then(|| (expression.clone(), variable.clone())));
         grouping.aggregates.push((aggregate, variable));
@@ -203,14 +205,10 @@ impl Binder<'_> {
                 Aggregate { kind: AggregateKind::CountRows, is_distinct: false, arguments: Vec::new() };
             return Ok((aggregate, Type::of(Kind::INTEGER)));
         };
-        let (kind, count) = AggregateKind::named(name).unwrap_or((AggregateKind::Count, 1));
-        if arguments.len() != count {
-            let message = format!("{name}() takes {count} argument{}", if count == 1 { "" } else { "s" });
-            return Err(Error::syntax("InvalidNumberOfArguments", expression.at, message));
-        }
-        let mut bound = Vec::new();
-        let mut item = Type::ANY;
-        for (place, argument) in arguments.iter().enumerate() {
+        let (kind, function) = AggregateKind::named(name).expect("the expression is an aggregate");
+        function.check_count(arguments.len(), expression.at)?;
+        let mut typed = Vec::new();
+        for argument in arguments {
             let (argument, kind) = self.expression(argument)?;
             if argument.is_volatile() {
                 let message = format!(
@@ -218,11 +216,13 @@ impl Binder<'_> {
                 );
                 return Err(Error::syntax("NonConstantExpression", expression.at, message));
             }
-            bound.push(argument);
-            if place == 0 {
-                item = kind;
-            }
+            typed.push((argument, kind));
         }
+        let item = typed[0].1.clone();
+        let bound = match kind {
+            AggregateKind::Project => vec![self.projected_row(function, typed)?],
+            _ => typed.into_iter().map(|argument| argument.0).collect(),
+        };
         let result = match kind {
             AggregateKind::CountRows | AggregateKind::Count => Type::of(Kind::INTEGER),
             AggregateKind::Collect => Type::list(item),

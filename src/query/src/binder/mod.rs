@@ -5,6 +5,7 @@
 
 mod branches;
 mod budget;
+mod built_ins;
 mod call_subqueries;
 mod calls;
 mod clauses;
@@ -146,7 +147,9 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
             let erases = operators(&binder.plan).any(Operator::erases);
             let has_writes = || operators(&binder.plan).any(|operator| operator.effect() == Effect::Write);
             let erases = erases && !(mutant!(M386) && has_writes());
-            if erases && has_writes() {
+            // The statement of an erasure runs twice.
+            let has_effect = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.is_eager());
+            if erases && (has_writes() || operators(&binder.plan).any(has_effect)) {
                 let message = "db.erase cannot be rolled back, so its statement may not write: commit the writes first, then erase";
                 return Err(Error::syntax("InvalidClauseComposition", query.at, message));
             }
@@ -217,6 +220,14 @@ fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
     fn holds_batches(operator: &Operator) -> bool {
         operator.children().any(|inner| is_batches(inner) || holds_batches(inner))
     }
+    let iterates = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.commits_batches());
+    if operators(plan).flat_map(Operator::children).any(iterates) {
+        return Err(Error::syntax(
+            "InvalidClauseComposition",
+            at,
+            "apoc.periodic.iterate commits, so it cannot be in a subquery or UNION",
+        ));
+    }
     let is_not_alone =
         plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
     if is_not_alone || plan.iter().any(holds_batches) {
@@ -244,6 +255,8 @@ struct Binder<'a> {
     in_aggregate: bool,
     /// Whether this is a `CALL { }` without a list of variables, which sees only those that a leading WITH imports.
     imports_by_with: bool,
+    /// Whether this is the body of a built-in procedure or function, which may call internal ones.
+    is_built_in: bool,
 }
 
 impl<'a> Binder<'a> {
@@ -254,6 +267,7 @@ impl<'a> Binder<'a> {
             usage,
             depth: 0,
             imports_by_with: false,
+            is_built_in: false,
             first_names: scope.slot_names.clone(),
             scope,
             plan: Plan::new(),
@@ -273,6 +287,7 @@ impl<'a> Binder<'a> {
         );
         Self {
             only_reads: self.only_reads,
+            is_built_in: self.is_built_in,
             depth: self.depth + 1,
             ..Self::new(self.procedures, self.budget, self.usage, scope)
         }
@@ -293,12 +308,16 @@ impl<'a> Binder<'a> {
 
     /// Evaluates an expression once for each row, into a slot.
     fn store(&mut self, value: Expr) -> Expr {
-        if let Expr::Slot(_) = value {
-            return value;
+        Expr::Slot(self.slot_for(value))
+    }
+
+    fn slot_for(&mut self, value: Expr) -> Slot {
+        if let Expr::Slot(slot) = value {
+            return slot;
         }
         let slot = self.scope.slot();
         self.plan.push(Operator::Extend(vec![(slot, value)]));
-        Expr::Slot(slot)
+        slot
     }
 
     fn schema_command(&mut self, command: &SchemaCommand<Expression>) -> Result<Operator, Error> {

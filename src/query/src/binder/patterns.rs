@@ -396,7 +396,7 @@ pub(super) fn reads_graph(expression: &Expression) -> bool {
         ExpressionKind::Pattern(_)
         | ExpressionKind::Subquery(..)
         | ExpressionKind::PatternComprehension { .. } => true,
-        ExpressionKind::Function { name, .. } => is_endpoint(name),
+        ExpressionKind::Function { name, .. } => is_endpoint(name) || super::built_ins::is_cypher(name),
         _ => false,
     })
 }

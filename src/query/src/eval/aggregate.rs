@@ -29,6 +29,8 @@ pub(crate) enum AggregateKind {
     StandardDeviationP,
     PercentileContinuous,
     PercentileDiscrete,
+    /// `gds.graph.project`: its values in a compact encoding, for a procedure that follows.
+    Project,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -50,40 +52,6 @@ impl Aggregate {
     }
 }
 
-impl AggregateKind {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::CountRows | Self::Count => "count",
-            Self::Sum => "sum",
-            Self::Average => "avg",
-            Self::Min => "min",
-            Self::Max => "max",
-            Self::Collect => "collect",
-            Self::StandardDeviation => "stDev",
-            Self::StandardDeviationP => "stDevP",
-            Self::PercentileContinuous => "percentileCont",
-            Self::PercentileDiscrete => "percentileDisc",
-        }
-    }
-
-    /// The function with this name, which takes that many arguments.
-    pub(crate) fn named(name: &str) -> Option<(Self, usize)> {
-        Some(match name.to_ascii_lowercase().as_str() {
-            "count" => (Self::Count, 1),
-            "sum" => (Self::Sum, 1),
-            "avg" => (Self::Average, 1),
-            "min" => (Self::Min, 1),
-            "max" => (Self::Max, 1),
-            "collect" => (Self::Collect, 1),
-            "stdev" => (Self::StandardDeviation, 1),
-            "stdevp" => (Self::StandardDeviationP, 1),
-            "percentilecont" => (Self::PercentileContinuous, 2),
-            "percentiledisc" => (Self::PercentileDiscrete, 2),
-            _ => return None,
-        })
-    }
-}
-
 /// An aggregation so far.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
@@ -93,13 +61,22 @@ pub(crate) struct Accumulator {
     /// The most bytes that `value` has had: so many are charged.
     value_bytes: usize,
     values: Vec<Value>,
+    #[expect(clippy::box_collection, reason = "each group of any aggregate has this field")]
+    encoded: Option<Box<Vec<u8>>>,
     /// Of a percentile.
     fraction: Option<f64>,
 }
 
 impl Default for Accumulator {
     fn default() -> Self {
-        Self { count: 0, value: Value::Null, value_bytes: 0, values: Vec::new(), fraction: None }
+        Self {
+            count: 0,
+            value: Value::Null,
+            value_bytes: 0,
+            values: Vec::new(),
+            encoded: None,
+            fraction: None,
+        }
     }
 }
 
@@ -153,6 +130,7 @@ impl Accumulator {
                     (self.value, self.value_bytes) = (value, self.value_bytes + growth);
                 }
             }
+            AggregateKind::Project => self.encode(&value, weight, meter, memory)?,
             _ if kind == AggregateKind::Collect || matches!(value, Value::Integer(_) | Value::Float(_)) => {
                 for _ in 1..weight {
                     meter.tick(1)?;
@@ -161,6 +139,25 @@ impl Accumulator {
                 memory.push(&mut self.values, value, NAME, meter)?;
             }
             _ => return Err(no_number(&value)),
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn encode(
+        &mut self,
+        value: &Value,
+        weight: u64,
+        meter: &Meter,
+        memory: &mut MemoryReservation,
+    ) -> Result<(), Error> {
+        const NAME: &str = "gds.graph.project()";
+        let _copy = meter.reserve(meter.encoded_bytes(std::slice::from_ref(value))?, NAME)?;
+        let bytes = postcard::to_allocvec(value).expect("plain data always encodes");
+        for _ in 0..weight {
+            meter.tick(1)?;
+            memory.add(2 * bytes.len(), NAME, meter)?;
+            self.encoded.get_or_insert_default().extend(&bytes);
         }
         Ok(())
     }
@@ -177,6 +174,10 @@ impl Accumulator {
                 apply(Arithmetic::Divide, self.value, Value::Float(to_float(count)), meter)
             }
             AggregateKind::Collect => meter.adopt(Value::List(Arc::new(self.values)), "collect()"),
+            AggregateKind::Project => meter.adopt(
+                self.encoded.map_or(Value::Null, |bytes| Value::Bytes((*bytes).into())),
+                "gds.graph.project()",
+            ),
             AggregateKind::StandardDeviation => Ok(Value::Float(deviation(&self.values, 1.0))),
             AggregateKind::StandardDeviationP => Ok(Value::Float(deviation(&self.values, 0.0))),
             AggregateKind::PercentileContinuous | AggregateKind::PercentileDiscrete => {

@@ -1,14 +1,21 @@
 //! What an expression can know beside its row.
 
-use std::{cell::Cell, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    sync::Arc,
+};
 
 use super::super::{
     context::Context,
     error::Error,
-    meter::Meter,
-    value::{Map, Value},
+    meter::{Meter, node_bytes},
+    value::{Map, Node, NodeId, Value},
 };
 use super::Overlay;
+
+/// The last bytes of the identity of an entity that is in no graph.
+const VIRTUAL: &[u8; 8] = b"virtual.";
 
 #[derive(Debug)]
 pub(crate) struct Environment<'a> {
@@ -25,6 +32,8 @@ pub(crate) struct Memo {
     pub(super) loops: super::bounds::Loops,
     pub(super) lists: super::membership::ListIndexes,
     draws: Cell<u64>,
+    /// The virtual endpoints of virtual relationships.
+    virtual_nodes: RefCell<BTreeMap<NodeId, Arc<Node>>>,
     patterns: super::regex::Patterns,
 }
 
@@ -81,6 +90,27 @@ impl<'a> Environment<'a> {
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
+    }
+
+    pub(crate) fn virtual_id(&self) -> [u8; 32] {
+        let mut id = [0; 32];
+        id.as_chunks_mut().0.fill_with(|| self.draw().to_be_bytes());
+        id[24..].copy_from_slice(VIRTUAL);
+        id
+    }
+
+    /// Keeps a virtual node for `startNode()` and `endNode()`.
+    pub(crate) fn keep_if_virtual(&self, node: &Arc<Node>) -> Result<(), Error> {
+        if node.id.0.ends_with(VIRTUAL)
+            && self.memo.virtual_nodes.borrow_mut().insert(node.id, Arc::clone(node)).is_none()
+        {
+            self.meter.hold(node_bytes(node), "Virtual nodes")?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn virtual_node(&self, id: NodeId) -> Option<Arc<Node>> {
+        self.memo.virtual_nodes.borrow().get(&id).cloned()
     }
 
     /// Whether a regular expression matches all of a text.

@@ -12,8 +12,6 @@ mod list_builder;
 mod lists;
 mod membership;
 mod overlay;
-#[cfg(test)]
-mod reference_tests;
 mod regex;
 mod text;
 mod value_type;

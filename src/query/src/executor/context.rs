@@ -59,7 +59,10 @@ pub(crate) struct Run {
     pub(super) is_out_of_memory: bool,
     pub(super) watch: Watch,
     /// Input rows of `IN TRANSACTIONS` whose batches are committed.
-    pub(super) committed_rows: usize,
+    pub(crate) committed_rows: usize,
+    /// How many procedures run this plan, one inside the other.
+    pub(crate) depth: usize,
+    pub(crate) named_graphs: crate::gds::StatementState,
     /// The meter's work when the statement last yielded.
     yielded: u64,
     memo: Memo,
@@ -95,6 +98,8 @@ impl Run {
             is_out_of_memory: false,
             watch: Watch::default(),
             committed_rows: 0,
+            depth: 0,
+            named_graphs: crate::gds::StatementState::default(),
             yielded: 0,
             memo: Memo::default(),
             profile: Vec::new(),
@@ -119,7 +124,12 @@ impl Run {
         }
     }
 
-    pub(super) fn notify(&mut self, notification: Notification) {
+    /// The projection, if no write of the statement can outdate it.
+    pub(crate) fn current_projection(&self) -> Option<Arc<Projection>> {
+        self.projection.clone().filter(|_| self.only_reads)
+    }
+
+    pub(crate) fn notify(&mut self, notification: Notification) {
         if self.notifications.len() < NOTIFICATIONS_MAX && !self.notifications.contains(&notification) {
             self.notifications.push(notification);
         }

@@ -314,7 +314,8 @@ impl Stage {
         }
         let nodes = session.nodes(&ids).await?;
         session.run.count_hits(self.place, ids.len());
-        for (place, node) in places.into_iter().zip(nodes) {
+        for ((place, node), id) in places.into_iter().zip(nodes).zip(ids) {
+            let node = node.or_else(|| session.run.env().virtual_node(id));
             put(&mut rows[place].values, slot, node.map_or(Value::Null, Value::Node));
         }
         Ok(Output::Rows(rows))

@@ -22,7 +22,7 @@ use super::{
 
 const NAME: &str = "CALL { } IN TRANSACTIONS";
 /// How often a batch is tried that meets other transactions.
-const ATTEMPTS: usize = 32;
+pub(crate) const BATCH_ATTEMPTS: usize = 32;
 
 /// What the stage keeps between batches.
 #[derive(Debug, Default)]
@@ -153,7 +153,7 @@ impl Stage {
     ) -> Result<Vec<Row>, Error> {
         let Batches { plan, imports, exports, .. } = batches;
         let (counters, held) = (session.run.counters, self.held.bytes());
-        for _ in 0..ATTEMPTS {
+        for _ in 0..BATCH_ATTEMPTS {
             session.read_again(rows, imports).await?;
             let (mut pipeline, mut results) =
                 (Pipeline::new(plan, self.place + 1, arguments(rows)), Vec::new());
@@ -172,13 +172,13 @@ impl Stage {
         Err(Error::run(
             Error::DATABASE,
             "",
-            format!("A batch met other transactions {ATTEMPTS} times: take fewer rows"),
+            format!("A batch met other transactions {BATCH_ATTEMPTS} times: take fewer rows"),
         ))
     }
 }
 
 /// Whether `ON ERROR` applies. It does not to a statement that is stopped, or to a commit whose outcome is unknown.
-fn is_caused_by_data(error: &Error) -> bool {
+pub(crate) fn is_caused_by_data(error: &Error) -> bool {
     ["Statement", "Schema", "Procedure"]
         .iter()
         .any(|class| error.code.strip_prefix("Neo.ClientError.").is_some_and(|rest| rest.starts_with(class)))
@@ -209,7 +209,7 @@ impl Run {
 
 impl DynContext<'_> {
     /// The entities in the rows are those of an earlier transaction: changing them as they are would undo what others did since.
-    async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
+    pub(crate) async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
         let ids = entities_in(rows, slots, &self.run.meter)?;
         self.run.overlay = Overlay::default();
         self.run.overlay_memory.release(&self.run.meter);

@@ -28,6 +28,7 @@ mod keys;
 mod load_csv;
 mod memory;
 mod merge;
+mod nested;
 mod numeric_ids;
 mod ordering;
 mod pipeline;
@@ -57,7 +58,9 @@ use self::{apply::Join, batch::Batch, inbox::Inbox, seek::Seek};
 pub(crate) use self::{
     context::{DynContext, ExecutionContext, Run},
     gather::run_over,
+    in_transactions::{BATCH_ATTEMPTS, is_caused_by_data},
     memory::rows_bytes,
+    nested::{NestedCursor, NestedStatement},
     pipeline::Pipeline,
 };
 use super::{
@@ -143,6 +146,8 @@ enum State {
     /// A full-text search for an input row.
     Search(Box<(Row, TextCursor)>),
     GraphCall(Box<procedure::GraphCall>),
+    /// The rows of a procedure for an input row. The mutex only makes a stage `Sync`.
+    Answer(Row, std::sync::Mutex<Box<dyn crate::procedures::handler::RowSource>>),
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
@@ -333,6 +338,7 @@ impl Stage {
                 | State::LoadCsv(_)
                 | State::Search(_)
                 | State::GraphCall(_)
+                | State::Answer(..)
                 | State::Inner(_)
         )
     }

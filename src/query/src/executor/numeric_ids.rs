@@ -10,8 +10,9 @@ use super::{
 };
 use crate::{
     Direction, EntityKind, EntityRef, Error, Expansion, IndexKey, NodeFilter, Read, Value,
-    eval::{Items, equal, evaluate, kind_name, put},
+    eval::{Items, evaluate, kind_name, put},
     plan::{Expr, Slot},
+    procedures::values::as_integer,
     projection::{DenseId, NO_ID, Projection},
 };
 
@@ -72,7 +73,7 @@ impl Stage {
                 let env = session.run.env();
                 for item in Items::of(list, &mut rows[place].values, &env)?.into_iter().flatten() {
                     env.meter.tick(ROW_WORK)?;
-                    if let Some(id) = equal_integer(&item)
+                    if let Some(id) = as_integer(&item)
                         && requests.add(place, id, &mut self.held, env.meter)?
                     {
                         ids.push(id);
@@ -101,8 +102,12 @@ impl Stage {
 
 impl DynContext<'_> {
     /// Like [`Graph::seek_numeric_ids`](crate::Graph::seek_numeric_ids). A statement that only reads uses the projection, once that has its index.
-    async fn entities_with_ids(&mut self, kind: EntityKind, ids: &[i64]) -> Result<Vec<Vec<Value>>, Error> {
-        if let Some(projection) = self.run.projection.clone().filter(|_| self.run.only_reads) {
+    pub(crate) async fn entities_with_ids(
+        &mut self,
+        kind: EntityKind,
+        ids: &[i64],
+    ) -> Result<Vec<Vec<Value>>, Error> {
+        if let Some(projection) = self.run.current_projection() {
             let Some(found) = projection.with_numeric_ids(kind, ids) else {
                 self.graph.want_indexes(&[IndexKey::of_numeric_ids(kind)]);
                 return Ok(self.graph.seek_numeric_ids(kind, ids).await?);
@@ -138,14 +143,5 @@ fn reads_of(projection: &Projection, kind: EntityKind, found: &[Vec<DenseId>]) -
             });
             reads.chain((!is_complete).then(|| Read::Relationships(Vec::new()))).collect()
         }
-    }
-}
-
-/// The integer that a value equals. JavaScript's driver sends numbers as floats.
-fn equal_integer(value: &Value) -> Option<i64> {
-    match value {
-        Value::Integer(id) => Some(*id),
-        Value::Float(id) => Some(*id as i64).filter(|id| equal(&Value::Integer(*id), value) == Some(true)),
-        _ => None,
     }
 }

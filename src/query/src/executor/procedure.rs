@@ -5,6 +5,7 @@ use crate::{
     EntityKind, Error, GraphProcedure, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
+    procedures::handler::{Answer, Call, Handler},
     search::TextCursor,
 };
 
@@ -32,6 +33,15 @@ impl Stage {
         if let Some(of_graph) = procedure.of_graph() {
             return Box::pin(self.call_procedure(procedure, of_graph, arguments, columns, session)).await;
         }
+        if let Some(handler) = procedure.handler() {
+            return Box::pin(self.call_handler(
+                Call { procedure, arguments: &[], yielded: columns },
+                handler,
+                arguments,
+                session,
+            ))
+            .await;
+        }
         if self.inbox.rows.is_empty() {
             return Ok(self.inbox.wait());
         }
@@ -54,6 +64,51 @@ impl Stage {
             found.extend(answers.iter().map(|answer| joined(&row, answer, columns)));
         }
         Ok(Output::Rows(found))
+    }
+
+    async fn call_handler(
+        &mut self,
+        call: Call<'_>,
+        handler: Handler,
+        arguments: &[Expr],
+        session: &mut DynContext<'_>,
+    ) -> Result<Output, Error> {
+        if call.procedure.is_eager() {
+            let Some(rows) = self.all_input(call.name(), &session.run.meter)? else {
+                return Ok(Output::Hungry);
+            };
+            let mut results = Vec::new();
+            for mut row in rows {
+                let mut source = open(call, handler, arguments, &mut row, session).await?;
+                while let Some(answers) = source.next(session).await? {
+                    for result in answers.iter().map(|answer| joined(&row, answer, call.yielded)) {
+                        result.retain(&mut self.held, call.name(), &session.run.meter)?;
+                        results.push(result);
+                    }
+                }
+                results.extend(call.procedure.columns.is_empty().then_some(row));
+            }
+            if call.procedure.commits_batches() {
+                let slots = Vec::from_iter(0..session.run.width);
+                session.read_again(&results, &slots).await?;
+            }
+            return Ok(self.done(results, &session.run));
+        }
+        let State::Answer(row, source) = &mut self.state else {
+            let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
+            let source = open(call, handler, arguments, &mut row, session).await?;
+            self.state = State::Answer(row, source.into());
+            return Ok(Output::NOTHING_YET);
+        };
+        let source = source.get_mut().expect("nothing locks it");
+if !self.satisfied.has(row) && let Some(answers) = source.next(session).await?
+        {
+            return Ok(Output::Rows(
+                answers.iter().map(|answer| joined(row, answer, call.yielded)).collect(),
+            ));
+        }
+        self.reset(&session.run.meter);
+        Ok(Output::NOTHING_YET)
     }
 
     async fn call_procedure(
@@ -119,6 +174,21 @@ impl Stage {
         self.reset(&session.run.meter);
         Ok(Output::NOTHING_YET)
     }
+}
+
+async fn open(
+    call: Call<'_>,
+    handler: Handler,
+    arguments: &[Expr],
+    row: &mut Row,
+    session: &mut DynContext<'_>,
+) -> Answer {
+    if !call.procedure.is_internal() {
+        session.run.meter.read_all_properties();
+    }
+    let arguments = &all(arguments, &mut row.values, &session.run.env())?;
+    call.procedure.check_types(arguments)?;
+    handler(Call { arguments, ..call }, session).await
 }
 
 /// An input row with the yielded columns of an answer.

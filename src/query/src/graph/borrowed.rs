@@ -69,6 +69,10 @@ impl<G: Graph> Graph for &mut G {
         (**self).record_read(read);
     }
 
+    fn procedure_host(&mut self) -> Option<&mut dyn super::ProcedureHost> {
+        (**self).procedure_host()
+    }
+
     fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
         (**self).precise()
     }

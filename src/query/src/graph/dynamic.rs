@@ -56,6 +56,8 @@ dyn_graph! {
         fn is_spread(&self) -> bool;
         fn projection(&self) -> Option<Arc<Projection>>;
         fn want_indexes(&self, keys: &[IndexKey]);
+        fn pool(&self) -> crate::Pool;
+        fn estimate(&self, counted: super::Counted<'_>) -> Option<u64>;
         fn records_reads(&self) -> bool;
         fn csv_files(&self) -> Option<Arc<dyn CsvFiles>>;
         fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure>;
@@ -67,6 +69,7 @@ dyn_graph! {
     }
     {
         fn record_read(&mut self, read: Read);
+        fn procedure_host(&mut self) -> Option<&mut dyn super::ProcedureHost>;
         fn precise(&mut self) -> Option<&mut dyn PreciseGraph>;
         fn pending_deletes(&mut self) -> Option<&mut BTreeSet<NodeId>>;
         fn swap_input_snapshot(&mut self);

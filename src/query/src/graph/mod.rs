@@ -2,6 +2,7 @@
 
 mod borrowed;
 mod dynamic;
+mod host;
 mod precise;
 mod reads;
 mod schema;
@@ -10,6 +11,7 @@ use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration}
 
 pub use self::{
     dynamic::BoxFuture,
+    host::{ProcedureHost, SideKind, SideTransaction},
     precise::{PreciseGraph, PreciseRead, RelationshipsBetween, Selection},
     reads::{Counted, Direction, Expansion, Hop, NodeFilter, Page, Read, Unread},
     schema::{Index, Schema, SchemaChange},
@@ -93,6 +95,12 @@ pub trait Graph: Send {
     /// The transaction, if it records reads more narrowly than [`Read`] can.
     #[doc(hidden)]
     fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
+        None
+    }
+
+    /// What procedures need beyond the transaction, if there is a node around it.
+    #[doc(hidden)]
+    fn procedure_host(&mut self) -> Option<&mut dyn ProcedureHost> {
         None
     }
 

@@ -57,6 +57,7 @@ fn of_patterns(plan: &[Operator]) -> Benefit {
             Operator::Procedure { procedure, .. } if procedure.text_search() == Some(EntityKind::Node) => {
                 Benefit::Small
             }
+            Operator::Procedure { procedure, .. } => procedure.benefit,
             _ => Benefit::None,
         };
         operator.plans().into_iter().map(|inner| of_patterns(inner)).fold(own, Benefit::max)

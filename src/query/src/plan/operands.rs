@@ -34,6 +34,11 @@ impl Operator {
         }
     }
 
+    pub(crate) fn has_volatile_operand(&self) -> bool {
+        let conditions = if let Self::Match(pattern) = self { &pattern.conditions[..] } else { &[] };
+        self.expressions().into_iter().chain(conditions).any(Expr::is_volatile)
+    }
+
     /// The slots that it reads without an expression.
     pub(super) fn slots_read(&self) -> Vec<Slot> {
         let mut slots = match self {

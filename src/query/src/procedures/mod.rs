@@ -5,24 +5,41 @@
 //! | `registry` | the built-in procedures; `docs/procedures.md` is generated from it |
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
 //! | `graph` | the procedures that the graph runs itself |
+//! | `handler` | the bodies whose rows are made as they are taken |
+//! | `options`, `values`, `entities` | their arguments |
+//! | `dynamic`, `periodic` | statements from texts |
+//! | `json`, `meta`, `refactor` | parts of `apoc.load`, `apoc.meta` and `apoc.refactor` |
 //! | `native` | the other bodies, which only read |
 //! | `rules` | the rows of `SHOW INDEXES` and `SHOW CONSTRAINTS` |
 //! | `subgraph` | the search of `apoc.path` |
 //! | `users` | the rows of `SHOW USERS` and `SHOW ROLES` |
 
 mod databases;
+mod dynamic;
+mod entities;
 mod graph;
+pub(crate) mod handler;
+mod json;
+mod meta;
 mod native;
+pub(crate) mod options;
+mod periodic;
+pub(crate) mod refactor;
 mod registry;
 mod rules;
 mod subgraph;
 mod users;
+pub(crate) mod values;
 
 use std::sync::{Arc, LazyLock};
 
 pub use self::graph::GraphProcedure;
 pub(super) use self::native::KERNEL_VERSION;
-use self::native::Native;
+use self::{
+    handler::Handler,
+    native::Native,
+    values::{text, texts},
+};
 use super::{
     effect::Effect,
     error::Error,
@@ -32,7 +49,7 @@ use super::{
         self,
         ast::{self, Query},
     },
-    plan::Expr,
+    plan::{Benefit, Expr},
     projection::EntityKind,
     users::Privilege,
     value::Value,
@@ -40,6 +57,11 @@ use super::{
 
 /// Seeks nodes by labels that are computed.
 pub(super) const FIND_NODES: &str = "db.findNodes";
+
+/// Whether only the bodies of built-in procedures and functions can call one with this name.
+pub(crate) fn is_internal(name: &str) -> bool {
+    name.starts_with("internal.")
+}
 
 /// A procedure, with the names and types of what it takes and gives.
 #[derive(Clone, Debug)]
@@ -52,6 +74,7 @@ pub struct Procedure {
     pub(crate) signature: Arc<str>,
     description: &'static str,
     pub(crate) effect: Effect,
+    pub(crate) benefit: Benefit,
     body: Body,
 }
 
@@ -60,6 +83,8 @@ enum Body {
     /// Rows with what was asked and what is answered.
     Table(Vec<Vec<Value>>),
     Native(Native),
+    /// With the privilege that it needs. Above reading, it needs a transaction for writing.
+    Handler(Handler, Privilege),
     /// A full-text search, whose rows come a page at a time.
     TextSearch(EntityKind),
     /// The graph runs it, a page of rows at a time.
@@ -96,7 +121,11 @@ impl Procedures {
 
     #[doc(hidden)]
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|procedure| &*procedure.name)
+        self.listed().map(|procedure| &*procedure.name)
+    }
+
+    fn listed(&self) -> impl Iterator<Item = &Arc<Procedure>> {
+        self.0.iter().filter(|procedure| !procedure.is_internal())
     }
 
     pub(crate) fn named(&self, name: &str) -> Option<&Arc<Procedure>> {
@@ -132,13 +161,63 @@ impl Procedure {
             signature: signature.into(),
             description,
             effect: Effect::Read,
+            benefit: Benefit::None,
             body,
         })
     }
 
-    /// Whether it needs a transaction for writing. `TERMINATE TRANSACTIONS` does not.
+    pub(crate) fn with_handler(
+        signature: &str,
+        description: &'static str,
+        effect: Effect,
+        handler: Handler,
+    ) -> Self {
+        let body =
+            Body::Handler(handler, if effect == Effect::Write { Privilege::Write } else { Privilege::Read });
+        Self { effect, ..Self::new(signature, description, body).expect("a valid signature") }
+    }
+
+    pub(crate) fn with_benefit(self, benefit: Benefit) -> Self {
+        Self { benefit, ..self }
+    }
+
+    pub(crate) fn handler(&self) -> Option<Handler> {
+        if let Body::Handler(handler, _) = self.body { Some(handler) } else { None }
+    }
+
+    /// Whether it takes all its input first, and runs for all of it whether or not its rows are wanted.
+    pub(crate) fn is_eager(&self) -> bool {
+        self.handler().is_some() && self.effect > Effect::Read
+    }
+
+    /// Whether its statement goes on at a later snapshot.
+    pub(crate) fn commits_batches(&self) -> bool {
+        self.effect == Effect::Irreversible && matches!(self.body, Body::Handler(_, Privilege::Write))
+    }
+
+    pub(crate) fn is_internal(&self) -> bool {
+        self.handler().is_some() && is_internal(&self.name)
+    }
+
+    /// Whether its rows follow from its arguments and the entities of the snapshot, at any later time.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        match self.body {
+            Body::Native(native) => {
+                matches!(native, Native::FindNodes | Native::Subgraph | Native::Validate)
+                    || self.lists_names()
+            }
+            Body::Handler(..) => {
+                registry::INTERNAL.iter().any(|(signature, _)| **signature == *self.signature)
+            }
+            Body::TextSearch(_) | Body::Graph(_) => false,
+            Body::Table(_) | Body::Cypher(_) => true,
+        }
+    }
+
+    /// Whether it needs a transaction for writing. `TERMINATE TRANSACTIONS` and changes of named graphs do not.
     pub(crate) fn writes(&self) -> bool {
-        self.effect > Effect::Read && !matches!(self.body, Body::Native(_))
+        self.effect > Effect::Read
+            && !matches!(self.body, Body::Native(_) | Body::Handler(_, Privilege::Read))
     }
 
     /// The number of arguments without a default.
@@ -161,6 +240,7 @@ impl Procedure {
     pub(crate) fn privilege(&self) -> Privilege {
         match self.body {
             Body::Native(native) => native.privilege(),
+            Body::Handler(_, privilege) => privilege,
             Body::Table(_) | Body::TextSearch(_) => Privilege::Read,
             Body::Graph(procedure) => procedure.privilege(),
             Body::Cypher(_) => Privilege::default(),
@@ -213,7 +293,9 @@ impl Procedure {
                 let hits = rows.iter().filter(|row| row.iter().zip(arguments).all(is_same));
                 Ok(hits.map(|row| row[self.arguments.len()..].to_vec()).collect())
             }
-            Body::TextSearch(_) | Body::Graph(_) => unreachable!("the executor opens a cursor"),
+            Body::TextSearch(_) | Body::Graph(_) | Body::Handler(..) => {
+                unreachable!("the executor opens a cursor")
+            }
             Body::Cypher(_) => unreachable!("the binder makes it a subquery"),
         }
     }
@@ -239,6 +321,8 @@ fn fields(text: &str, defaults: &mut Vec<Value>) -> Option<Vec<(Arc<str>, Kind)>
                 "" if defaults.is_empty() => {}
                 "null" => defaults.push(Value::Null),
                 "{}" => defaults.push(Value::Map(Arc::default())),
+                truth @ ("true" | "false") => defaults.push(Value::Boolean(truth == "true")),
+                quoted if quoted.starts_with('\'') => defaults.push(values::text(quoted.trim_matches('\''))),
                 number => defaults.push(Value::Integer(number.parse().ok()?)),
             }
             let kind = match kind.trim().trim_end_matches('?') {
@@ -259,12 +343,4 @@ fn fields(text: &str, defaults: &mut Vec<Value>) -> Option<Vec<(Arc<str>, Kind)>
             Some((name.trim().into(), kind))
         })
         .collect()
-}
-
-fn text(text: &str) -> Value {
-    Value::String(text.into())
-}
-
-fn texts<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> Value {
-    Value::List(Arc::new(items.into_iter().map(|item| text(item.as_ref())).collect()))
 }

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Procedures, databases, rules, subgraph, text, texts, users};
+use super::{Procedures, databases, handler::Rows, rules, subgraph, text, texts, users};
 use crate::{
     Analyzer, Context, EntityKind, Error, NodeFilter, Privilege, Schema, Value,
     eval::{
-        functions::{reference, validate},
+        functions::{Function, listed, validate},
         label_names,
     },
     executor::DynContext,
@@ -15,8 +15,6 @@ use crate::{
 
 /// The version of Neo4j whose language and procedures are followed. Libraries choose their statements by it.
 pub(crate) const KERNEL_VERSION: &str = "5.26.0";
-
-type Rows = Vec<Vec<Value>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Native {
@@ -143,22 +141,17 @@ pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {
             text(&own.signature),
         ]
     };
-    Procedures::built_in().0.iter().map(row).collect()
+    Procedures::built_in().listed().map(row).collect()
 }
 
 pub(super) fn functions(_: &Schema, _: &Context) -> Rows {
-    let row = |entry: reference::Entry| {
-        let is_aggregating = Value::Boolean(entry.category == "Aggregates");
-        vec![
-            text(&entry.name),
-            text(entry.category),
-            text(entry.description),
-            text(&entry.signature),
-            Value::Boolean(true),
-            is_aggregating,
-        ]
+    let mut all = Vec::from_iter(listed());
+    all.sort_by_key(|(_, function)| function.name);
+    let row = |(category, function): (&str, &Function)| {
+        let texts = [function.name, category, function.description, function.signature].map(text);
+        texts.into_iter().chain([true, category == "Aggregates"].map(Value::Boolean)).collect()
     };
-    reference::entries().into_iter().map(row).collect()
+    all.into_iter().map(row).collect()
 }
 
 pub(super) fn analyzers(_: &Schema, _: &Context) -> Rows {

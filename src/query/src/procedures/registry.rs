@@ -1,11 +1,14 @@
 //! The built-in procedures. Their names, arguments and columns are those that programs for Neo4j and APOC use.
 
 use super::{
-    Body, GraphProcedure, Procedure, databases,
+    Body, GraphProcedure, Procedure, databases, dynamic, entities,
+    handler::{Handler, handler},
+    json, meta,
     native::{self, Native, column},
+    periodic, refactor,
     users::Listing,
 };
-use crate::{Effect, EntityKind, Value};
+use crate::{Benefit, Effect, EntityKind, Privilege, Value, gds};
 
 #[derive(Clone, Copy)]
 enum Source {
@@ -14,9 +17,12 @@ enum Source {
     Graph(GraphProcedure),
     Reads(&'static str),
     Writes(&'static str),
+    Reader(Handler, Benefit),
+    /// It commits by itself.
+    Committer(Handler, Privilege),
 }
 
-use Source::{Graph, Reads, Rust, TextSearch, Writes};
+use Source::{Committer, Graph, Reader, Reads, Rust, TextSearch, Writes};
 
 const META_GRAPH: Source = Reads(include_str!("cypher/meta_graph.cypher"));
 const NOTHING: Source = Rust(Native::Report(|_, _| Vec::new()));
@@ -26,13 +32,13 @@ const SET_VECTOR: Source = Writes("SET entity[key] = toFloatList(vector)");
 const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "apoc.create.addLabels(nodes :: ANY, labels :: LIST<STRING>) :: (node :: NODE)",
-        "Adds labels to a node, or to a list of nodes.",
-        Writes("UNWIND nodes AS node SET node:$(labels) RETURN node"),
+        "Adds labels to nodes. Here and below, those are a node, its id, its element id, or a list of such.",
+        Writes("CALL internal.nodes(nodes) YIELD node SET node:$(coalesce(labels, [])) RETURN node"),
     ),
     (
         "apoc.create.node(labels :: LIST<STRING>, props :: MAP) :: (node :: NODE)",
         "Creates a node.",
-        Writes("CREATE (node:$(labels)) SET node = coalesce(props, {}) RETURN node"),
+        Writes("CREATE (node:$(coalesce(labels, []))) SET node = coalesce(props, {}) RETURN node"),
     ),
     (
         "apoc.create.relationship(from :: NODE, relType :: STRING, props :: MAP, to :: NODE) :: (rel :: RELATIONSHIP)",
@@ -41,18 +47,34 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "apoc.create.removeLabels(nodes :: ANY, labels :: LIST<STRING>) :: (node :: NODE)",
-        "Removes labels from a node, or from a list of nodes.",
-        Writes("UNWIND nodes AS node REMOVE node:$(labels) RETURN node"),
+        "Removes labels from nodes.",
+        Writes("CALL internal.nodes(nodes) YIELD node REMOVE node:$(coalesce(labels, [])) RETURN node"),
     ),
     (
         "apoc.create.setProperty(nodes :: ANY, key :: STRING, value :: ANY) :: (node :: NODE)",
-        "Sets a property of a node, or of a list of nodes.",
-        Writes("UNWIND nodes AS node SET node[key] = value RETURN node"),
+        "Sets a property of nodes.",
+        Writes("CALL internal.nodes(nodes) YIELD node SET node[key] = value RETURN node"),
     ),
     (
         "apoc.create.setRelProperty(rels :: ANY, key :: STRING, value :: ANY) :: (rel :: RELATIONSHIP)",
         "The same, for relationships.",
-        Writes("UNWIND rels AS rel SET rel[key] = value RETURN rel"),
+        Writes("CALL internal.relationships(rels) YIELD rel SET rel[key] = value RETURN rel"),
+    ),
+    (
+        "apoc.cypher.run(statement :: STRING, params :: MAP) :: (value :: MAP)",
+        "The rows of a statement that only reads. It has the parameters as variables too.",
+        Reader(handler!(dynamic::run), Benefit::Small),
+    ),
+    (
+        "apoc.import.json(file :: STRING, config = {} :: MAP) :: (file :: STRING, source :: STRING, format :: STRING, nodes :: INTEGER, \
+         relationships :: INTEGER, properties :: INTEGER, rows :: INTEGER, done :: BOOLEAN)",
+        "Creates the entities of `apoc.export.json`, in one transaction. Takes `importIdName` and `cleanup`. Use [`import`](import.md) for large files.",
+        Writes(include_str!("cypher/import_json.cypher")),
+    ),
+    (
+        "apoc.load.json(url :: STRING, path = '' :: STRING, config = {} :: MAP) :: (value :: MAP)",
+        "The objects of a file that [`LOAD CSV`](load-csv.md) may read. Takes `failOnError`, and no path.",
+        Reader(handler!(json::load), Benefit::None),
     ),
     (
         "apoc.merge.node(labels :: LIST<STRING>, identProps :: MAP, onCreateProps = {} :: MAP, onMatchProps = {} :: MAP) :: (node :: NODE)",
@@ -70,7 +92,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
          existence :: BOOLEAN, type :: STRING, array :: BOOLEAN, sample :: LIST<ANY>, left :: INTEGER, right :: INTEGER, other :: LIST<STRING>, \
          otherLabels :: LIST<STRING>, elementType :: STRING)",
         "A row for each property of a label or type, and for each type that leaves a label. Reads the whole graph, whatever `sample` says. \
-         Takes `includeLabels`, `excludeLabels`, `includeRels` and `excludeRels`.",
+         `sample`, `left` and `right` are null. Takes `includeLabels`, `excludeLabels`, `includeRels` and `excludeRels`.",
         Reads(include_str!("cypher/meta_data.cypher")),
     ),
     (
@@ -101,19 +123,29 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "apoc.path.subgraphNodes(startNode :: ANY, config :: MAP) :: (node :: NODE)",
-        "The reachable nodes, breadth first. Takes `minLevel`, `maxLevel`, `limit`, `filterStartNode`, `relationshipFilter` and `labelFilter`, without sequences.",
+        "The reachable nodes, breadth first. Takes `minLevel`, `maxLevel`, `limit`, `optional`, `filterStartNode`, \
+         `allowlistNodes`, `denylistNodes`, `endNodes`, `terminatorNodes`, `relationshipFilter` and `labelFilter`, without sequences.",
         Rust(Native::Subgraph),
+    ),
+    (
+        "apoc.periodic.iterate(cypherIterate :: STRING, cypherAction :: STRING, config :: MAP) :: (batches :: INTEGER, total :: INTEGER, \
+         timeTaken :: INTEGER, committedOperations :: INTEGER, failedOperations :: INTEGER, failedBatches :: INTEGER, retries :: INTEGER, \
+         errorMessages :: MAP, batch :: MAP, operations :: MAP, wasTerminated :: BOOLEAN, failedParams :: MAP, updateStatistics :: MAP)",
+        "Runs the second statement on batches of the first one's rows, each in a transaction of its own, and one at a time even with `parallel`. \
+         The caller's transaction must not have written, and goes on at a new snapshot. Takes `batchSize`, `batchMode`, `params`, `retries` and `failedParams`.",
+        Committer(handler!(periodic::iterate), Privilege::Write),
     ),
     (
         "apoc.refactor.mergeNodes(nodes :: LIST<NODE>, config = {} :: MAP) :: (node :: NODE)",
         "Moves the labels, properties and relationships of the other nodes to the first, and deletes them. `properties` is `overwrite` (the default), \
-         `discard` or `combine`; `mergeRels` joins relationships of one type between the same nodes.",
+         `discard` or `combine`, or a map from patterns of keys to those. `mergeRels` joins relationships of one type between the same nodes, \
+         and by default combines their properties. Takes `produceSelfRel`, `preserveExistingSelfRels` and `singleElementAsArray`.",
         Writes(include_str!("cypher/merge_nodes.cypher")),
     ),
     (
         "apoc.schema.nodes(config = {} :: MAP) :: (name :: STRING, label :: STRING, properties :: LIST<STRING>, status :: STRING, type :: STRING, \
          size :: INTEGER, valuesSelectivity :: FLOAT)",
-        "The indexes on nodes, with their entries and the share of distinct values. Scans the nodes for each.",
+        "The indexes on nodes, with their entries and the share of distinct values, then the constraints. Takes `labels` and `excludeLabels`.",
         Reads(include_str!("cypher/schema_nodes.cypher")),
     ),
     (
@@ -201,6 +233,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "db.index.fulltext.queryRelationships(indexName :: STRING, queryString :: STRING, options = {} :: MAP) :: (relationship :: RELATIONSHIP, score :: FLOAT)",
         "The same, for relationships.",
         TextSearch(EntityKind::Relationship),
+    ),
+    (
+        "db.index.vector.createNodeIndex(indexName :: STRING, label :: STRING, propertyKey :: STRING, vectorDimension :: INTEGER, \
+         vectorSimilarityFunction :: STRING) :: ()",
+        "The older form of `CREATE VECTOR INDEX`.",
+        Committer(handler!(dynamic::create_vector_index), Privilege::Schema),
     ),
     (
         "db.index.vector.queryNodes(indexName :: STRING, numberOfNearestNeighbours :: INTEGER, query :: ANY) :: (node :: NODE, score :: FLOAT)",
@@ -380,24 +418,55 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "`SHOW USERS`.",
         Rust(Native::Users(Listing::Users)),
     ),
+    (
+        "gds.debug.arrow() :: (running :: BOOLEAN, enabled :: BOOLEAN, listenAddress :: STRING, versions :: LIST<STRING>)",
+        "Tells clients that there is no Arrow server.",
+        Reads("RETURN false AS running, false AS enabled, '' AS listenAddress, [] AS versions"),
+    ),
+    (
+        "gds.list(part = '' :: STRING) :: (name :: STRING, description :: STRING, signature :: STRING, type :: STRING)",
+        "The procedures and functions of graph algorithms.",
+        Reads(include_str!("cypher/gds_list.cypher")),
+    ),
+];
+
+/// The parts of bodies in Cypher that are written in Rust.
+pub(super) const INTERNAL: &[(&str, Handler)] = &[
+    ("internal.nodes(named :: ANY) :: (node :: NODE)", handler!(entities::nodes)),
+    ("internal.relationships(named :: ANY) :: (rel :: RELATIONSHIP)", handler!(entities::relationships)),
+    ("internal.mergeOptions(config :: ANY) :: (options :: MAP)", handler!(refactor::merge_options)),
+    ("internal.metaOptions(config :: ANY) :: (options :: MAP)", handler!(meta::meta_options)),
+    ("internal.importOptions(config :: ANY) :: (options :: MAP)", handler!(json::import_options)),
 ];
 
 pub(super) fn built_in() -> impl Iterator<Item = Procedure> {
-    PROCEDURES.iter().map(|&(signature, description, source)| {
+    let internal = INTERNAL
+        .iter()
+        .map(|(signature, handler)| Procedure::with_handler(signature, "", Effect::Read, *handler));
+    let listed = PROCEDURES.iter().map(|&(signature, description, source)| {
         let body = match source {
             Rust(native) => Body::Native(native),
             TextSearch(entity) => Body::TextSearch(entity),
             Graph(procedure) => Body::Graph(procedure),
             Reads(text) | Writes(text) => Body::cypher(text),
+            Reader(handler, _) => Body::Handler(handler, Privilege::Read),
+            Committer(handler, privilege) => Body::Handler(handler, privilege),
         };
         let effect = match source {
             Rust(native) => native.effect(),
             Graph(procedure) => procedure.effect(),
-            TextSearch(_) | Reads(_) => Effect::Read,
+            TextSearch(_) | Reads(_) | Reader(..) => Effect::Read,
+            Committer(..) => Effect::Irreversible,
             Writes(_) => Effect::Write,
         };
-        Procedure { effect, ..Procedure::new(signature, description, body).expect("a valid signature") }
-    })
+        let benefit = if let Reader(_, benefit) = source { benefit } else { Benefit::None };
+        Procedure {
+            effect,
+            benefit,
+            ..Procedure::new(signature, description, body).expect("a valid signature")
+        }
+    });
+    listed.chain(gds::procedures()).chain(internal)
 }
 
 #[cfg(test)]
@@ -409,7 +478,7 @@ mod tests {
 
     #[test]
     fn each_procedure_can_be_called_and_writes_as_it_declares() {
-        for procedure in built_in() {
+        for procedure in built_in().filter(|procedure| !procedure.is_internal()) {
             let arguments = vec!["$x"; procedure.arguments.len()].join(", ");
             let statement = Statement::parse(&format!("CALL {}({arguments})", procedure.name));
             let statement = statement.unwrap_or_else(|error| panic!("{}: {error}", procedure.name));
@@ -424,10 +493,13 @@ mod tests {
 
     #[test]
     fn the_reference_page_is_current() {
-        let mut page = "# Procedures\n\nGenerated from `src/query/src/procedures/registry.rs`. `SHOW PROCEDURES` adds the types. `[x]` is an optional argument.\n\n\
+        let mut page = "# Procedures\n\nGenerated from `src/query/src/procedures/registry.rs`. `SHOW PROCEDURES` adds the types. `[x]` is an optional argument.\n\
+                        [algorithms.md](algorithms.md) has the graph algorithms.\n\n\
                         | `CALL` | [effect](transactions.md#effects) | yields | |\n|---|---|---|---|\n"
             .to_owned();
-        for procedure in built_in() {
+        for procedure in
+            built_in().filter(|procedure| !procedure.is_internal() && !gds::is_algorithm(&procedure.name))
+        {
             let optional = |place| if place < procedure.required() { ["", ""] } else { ["[", "]"] };
             let arguments =
                 procedure.arguments.iter().enumerate().map(|(place, (name, _))| optional(place).join(name));

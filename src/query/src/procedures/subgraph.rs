@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use super::{entities, options::Options, values::items_of};
 use crate::{
-    Direction, Error, Expansion, Map, Node, NodeFilter, Unread, Value,
-    excerpt::excerpt,
+    Direction, EntityKind, Error, Expansion, Node, NodeFilter, NodeId, Unread, Value,
     executor::DynContext,
     meter::{MemoryReservation, node_bytes},
 };
@@ -20,12 +20,9 @@ pub(super) async fn nodes(
     arguments: &[Value],
     session: &mut DynContext<'_>,
 ) -> Result<Vec<Vec<Value>>, Error> {
-    let config = match &arguments[1] {
-        Value::Map(map) => Config::parse(map)?,
-        _ => Config::parse(&Map::new())?,
-    };
+    let config = Config::parse(&arguments[1], session).await?;
     let mut visited = BTreeSet::new();
-    let mut level = start_nodes(&arguments[0])?;
+    let mut level = resolve(&arguments[0], session).await?;
     level.retain(|node| visited.insert(node.id));
     let (mut rows, mut memory) = (Vec::new(), MemoryReservation::default());
     for depth in 0.. {
@@ -67,16 +64,21 @@ pub(super) async fn nodes(
         }
     }
     memory.release(&session.run.meter);
+    rows.extend((config.is_optional && rows.is_empty()).then(|| vec![Value::Null]));
     Ok(rows)
 }
 
-fn start_nodes(start: &Value) -> Result<Vec<Arc<Node>>, Error> {
-    let items = if let Value::List(items) = start { &items[..] } else { std::slice::from_ref(start) };
-    let node = |item: &Value| match item {
-        Value::Node(node) => Ok(Arc::clone(node)),
-        _ => Err(Error::type_mismatch(format!("{NAME} starts at a node or a list of nodes"))),
-    };
-    items.iter().filter(|item| **item != Value::Null).map(node).collect()
+async fn resolve(named: &Value, session: &mut DynContext<'_>) -> Result<Vec<Arc<Node>>, Error> {
+    let found = entities::resolve(EntityKind::Node, named, session).await?.into_iter();
+    Ok(found
+        .filter_map(|item| {
+            if let Value::Node(node) = item {
+                Some(Arc::clone(session.run.overlay.node(&node)))
+            } else {
+                None
+            }
+        })
+        .collect())
 }
 
 struct Config {
@@ -84,13 +86,16 @@ struct Config {
     max_level: usize,
     limit: usize,
     filters_start: bool,
+    is_optional: bool,
+    /// The nodes that are listed for each rule.
+    nodes: [BTreeSet<NodeId>; 4],
     /// What to follow. No type: any.
     relationships: Vec<(Direction, Vec<Arc<str>>)>,
-    labels: Vec<(LabelRule, Vec<Arc<str>>)>,
+    labels: Vec<(Rule, Vec<Arc<str>>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LabelRule {
+enum Rule {
     /// `+`, or no sign.
     Allow,
     /// `-`.
@@ -107,72 +112,84 @@ struct Verdict {
 }
 
 impl Config {
-    fn parse(map: &Map) -> Result<Self, Error> {
-        let mut config = Self {
-            min_level: 0,
-            max_level: usize::MAX,
-            limit: usize::MAX,
-            filters_start: false,
-            relationships: Vec::new(),
-            labels: Vec::new(),
-        };
-        for (key, value) in map {
-            match (&**key, value) {
-                (_, Value::Null) | ("bfs", Value::Boolean(true)) => {}
-                ("minLevel", Value::Integer(level)) => {
-                    config.min_level = usize::try_from(*level).unwrap_or(0);
-                }
-                ("maxLevel", Value::Integer(level)) => {
-                    config.max_level = usize::try_from(*level).unwrap_or(usize::MAX);
-                }
-                ("limit", Value::Integer(limit)) => {
-                    config.limit = usize::try_from(*limit).unwrap_or(usize::MAX);
-                }
-                ("filterStartNode", Value::Boolean(filters)) => config.filters_start = *filters,
-                ("relationshipFilter", Value::String(filter)) => {
-                    config.relationships = alternatives(filter)?.map(relationship_rule).collect();
-                }
-                ("labelFilter", Value::String(filter)) => {
-                    config.labels = alternatives(filter)?.map(label_rule).collect();
-                }
-                _ => {
-                    return Err(Error::argument(format!(
-                        "{NAME} does not take this {}: it takes integers for minLevel, maxLevel and limit, strings for \
-                         relationshipFilter and labelFilter, and a boolean for filterStartNode",
-                        excerpt(key)
-                    )));
-                }
-            }
-        }
-        if config.relationships.is_empty() {
-            config.relationships.push((Direction::Both, Vec::new()));
+    async fn parse(given: &Value, session: &mut DynContext<'_>) -> Result<Self, Error> {
+        let (mut config, lists) = Self::read(given).map_err(|error| Error::argument(error.message))?;
+        for (nodes, named) in config.nodes.iter_mut().zip(&lists) {
+            nodes.extend(resolve(named, session).await?.iter().map(|node| node.id));
         }
         Ok(config)
     }
 
+    /// Also returns the lists of nodes, in the order of the rules.
+    fn read(given: &Value) -> Result<(Self, [Value; 4]), Error> {
+        let mut options = Options::of_apoc(NAME, given)?;
+        let mut limit = |key: &str| options.integer(key, -1).map(|limit| usize::try_from(limit).ok());
+        let mut config = Self {
+            min_level: limit("minLevel")?.unwrap_or(0),
+            max_level: limit("maxLevel")?.unwrap_or(usize::MAX),
+            limit: limit("limit")?.unwrap_or(usize::MAX),
+            filters_start: options.boolean("filterStartNode", false)?,
+            is_optional: options.boolean("optional", false)?,
+            nodes: Default::default(),
+            relationships: alternatives(&options.text("relationshipFilter")?.unwrap_or_default())?
+                .map(relationship_rule)
+                .collect(),
+            labels: alternatives(&options.text("labelFilter")?.unwrap_or_default())?
+                .map(label_rule)
+                .collect(),
+        };
+        if config.relationships.is_empty() {
+            config.relationships.push((Direction::Both, Vec::new()));
+        }
+        options.fixed("bfs", Value::Boolean(true))?;
+        options.fixed("beginSequenceAtStart", Value::Boolean(true))?;
+        options.choice("uniqueness", &[("NODE_GLOBAL", ())])?;
+        // Of two names, the later one wins.
+        let keys: [&[&str]; 4] = [
+            &["whitelistNodes", "allowlistNodes"],
+            &["blacklistNodes", "denylistNodes"],
+            &["terminatorNodes"],
+            &["endNodes"],
+        ];
+        let lists = keys.map(|keys| {
+            keys.iter()
+                .filter_map(|key| options.value(key))
+                .fold(Value::Null, |old, new| if items_of(&new).is_empty() { old } else { new })
+        });
+        options.finish().map(|_| (config, lists))
+    }
+
+    /// A node must pass both the labels and the lists.
     fn verdict(&self, node: &Node, depth: usize) -> Verdict {
         let labels_of =
             |wanted| self.labels.iter().filter(move |(rule, _)| *rule == wanted).map(|(_, labels)| labels);
-        let has = |rule| labels_of(rule).next().is_some();
         let matches = |rule| {
             labels_of(rule)
                 .any(|labels| labels.iter().all(|label| &**label == "*" || node.labels.contains(label)))
         };
+        let a = self.apply(depth, |rule| labels_of(rule).next().is_some(), matches);
+        let b = self.apply(
+            depth,
+            |rule| !self.nodes[rule as usize].is_empty(),
+            |rule| self.nodes[rule as usize].contains(&node.id),
+        );
+        Verdict { is_returned: a.is_returned && b.is_returned, is_expanded: a.is_expanded && b.is_expanded }
+    }
+
+    fn apply(&self, depth: usize, has: impl Fn(Rule) -> bool, matches: impl Fn(Rule) -> bool) -> Verdict {
         let is_deep = depth >= self.min_level;
-        let passed = Verdict {
-            is_returned: is_deep && !has(LabelRule::Terminator) && !has(LabelRule::End),
-            is_expanded: true,
-        };
+        let passed =
+            Verdict { is_returned: is_deep && !has(Rule::Terminator) && !has(Rule::End), is_expanded: true };
         let pruned = Verdict { is_returned: false, is_expanded: false };
         if depth == 0 && !self.filters_start {
             passed
-        } else if matches(LabelRule::Deny) {
+        } else if matches(Rule::Deny) {
             pruned
-        } else if matches(LabelRule::Terminator) {
+        } else if matches(Rule::Terminator) {
             Verdict { is_returned: is_deep, is_expanded: !is_deep }
-        } else if matches(LabelRule::End) {
+        } else if matches(Rule::End) {
             Verdict { is_returned: is_deep, is_expanded: true }
-        } else if matches(LabelRule::Allow) || !has(LabelRule::Allow) {
+        } else if matches(Rule::Allow) || !has(Rule::Allow) {
             passed
         } else {
             pruned
@@ -201,13 +218,13 @@ fn relationship_rule(part: &str) -> (Direction, Vec<Arc<str>>) {
 }
 
 /// A sign, and labels that a node must all have.
-fn label_rule(part: &str) -> (LabelRule, Vec<Arc<str>>) {
+fn label_rule(part: &str) -> (Rule, Vec<Arc<str>>) {
     let (rule, labels) = match part.split_at_checked(1) {
-        Some(("+", labels)) => (LabelRule::Allow, labels),
-        Some(("-", labels)) => (LabelRule::Deny, labels),
-        Some(("/", labels)) => (LabelRule::Terminator, labels),
-        Some((">", labels)) => (LabelRule::End, labels),
-        _ => (LabelRule::Allow, part),
+        Some(("+", labels)) => (Rule::Allow, labels),
+        Some(("-", labels)) => (Rule::Deny, labels),
+        Some(("/", labels)) => (Rule::Terminator, labels),
+        Some((">", labels)) => (Rule::End, labels),
+        _ => (Rule::Allow, part),
     };
     (rule, names(labels))
 }

@@ -24,6 +24,10 @@ pub fn checkpoint(_step: Step, _tenant: u32, _gives_up: &dyn Fn() -> bool) -> Re
     Ok(())
 }
 
+pub fn fork_join(_threads: usize, worker: &(dyn Fn() + Sync)) {
+    worker();
+}
+
 pub async fn attempt<T, E>(work: Pin<&mut impl Future<Output = Result<T, E>>>) -> Option<Result<T, E>> {
     Some(work.await)
 }
@@ -31,6 +35,10 @@ pub async fn attempt<T, E>(work: Pin<&mut impl Future<Output = Result<T, E>>>) -
 impl Scheduler {
     pub fn new(_threads_max: usize, _spare_cpus: usize) -> Arc<Self> {
         Arc::new(Self)
+    }
+
+    pub fn parallelism(&self) -> usize {
+        1
     }
 
     pub fn close(&self) {}

@@ -154,7 +154,7 @@ impl Downloader {
         let mut task = JoinSet::new();
         // Its errors reach the response and its body too.
         task.spawn(async move { _ = connection.await });
-        let request = Request::get(target.uri.path_and_query().map_or("/", |path| path.as_str()))
+        let request = Request::get(target.origin_form())
             .header(HOST, target.authority())
             .header(USER_AGENT, concat!("kotoba-cluster/", env!("CARGO_PKG_VERSION")))
             .body(String::new())
@@ -186,6 +186,24 @@ impl Downloader {
 impl Target {
     fn authority(&self) -> &str {
         self.uri.authority().map_or("", |authority| authority.as_str())
+    }
+
+    /// The target of a request: an absolute path without dot segments (RFC 3986, 5.2.4), and the query.
+    fn origin_form(&self) -> String {
+        let (path, mut segments) = (self.uri.path(), Vec::new());
+        for segment in path.split('/').skip(1).filter(|segment| *segment != ".") {
+            if segment == ".." {
+                segments.pop();
+            } else {
+                segments.push(segment);
+            }
+        }
+        segments.extend((path.ends_with("/.") || path.ends_with("/..")).then_some(""));
+        format!(
+            "/{}{}",
+            segments.join("/"),
+            self.uri.query().map(|query| format!("?{query}")).unwrap_or_default()
+        )
     }
 
     /// The URL that a `Location` header means.

@@ -10,10 +10,16 @@ mod directory;
 mod download;
 mod records;
 
-use std::{fmt, io::Read, path::PathBuf, sync::Arc};
+use std::{
+    fmt,
+    io::{BufRead, Read},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use futures_util::future::BoxFuture;
-use kotoba_query::{CsvFiles, CsvFormat, CsvPage, CsvReader, Failure, excerpt};
+use kotoba_files::read_error;
+use kotoba_query::{CsvFiles, CsvFormat, CsvPage, CsvReader, Failure, Value, excerpt};
 use kotoba_rpc::{error::ClusterError, types::ResourceLimits};
 use kotoba_runtime::tasks::{self, JoinSet};
 
@@ -55,6 +61,16 @@ impl AllowedSources {
 
 impl CsvFiles for AllowedSources {
     fn open(&self, url: &str, format: CsvFormat) -> Result<Box<dyn CsvReader>, Failure> {
+        self.reader(url, Some(format))
+    }
+
+    fn open_text(&self, url: &str) -> Result<Box<dyn CsvReader>, Failure> {
+        self.reader(url, None)
+    }
+}
+
+impl AllowedSources {
+    fn reader(&self, url: &str, format: Option<CsvFormat>) -> Result<Box<dyn CsvReader>, Failure> {
         // A query string may hold a signature.
         let name = excerpt(url.split('?').next().unwrap_or(url)).to_string();
         let mut download = JoinSet::new();
@@ -65,7 +81,8 @@ impl CsvFiles for AllowedSources {
 
 struct Reader {
     name: String,
-    format: CsvFormat,
+    /// `None`: the text is wanted as it is.
+    format: Option<CsvFormat>,
     /// `None` while another thread reads, and after an error.
     progress: Option<Progress>,
     /// Dropping it ends the download, and with that a read that waits for it.
@@ -75,19 +92,36 @@ struct Reader {
 enum Progress {
     File { root: PathBuf, path: PathBuf },
     Download(Source),
-    Open(Box<Records>),
+    Rows(Box<Records>),
+    Text(Box<dyn BufRead + Send + Sync>),
 }
 
 impl Progress {
-    fn read(self, name: &str, format: CsvFormat, rows_max: usize) -> Result<(CsvPage, Self), ClusterError> {
-        let mut records = match self {
-            Self::File { root, path } => {
-                Box::new(Records::new(Box::new(directory::open(&root, &path)?), format)?)
+    fn read(
+        mut self,
+        name: &str,
+        format: Option<CsvFormat>,
+        rows_max: usize,
+    ) -> Result<(CsvPage, Self), ClusterError> {
+        let source: Source = match self {
+            Self::File { root, path } => Box::new(directory::open(&root, &path)?),
+            Self::Download(body) => body,
+            Self::Rows(ref mut records) => return Ok((records.page(name, rows_max)?, self)),
+            Self::Text(ref mut text) => {
+                // The decoder's buffer has whole characters.
+                let (mut page, part) = (CsvPage::default(), text.fill_buf().map_err(read_error)?);
+                let length = part.len();
+                page.rows
+                    .extend((length > 0).then(|| (0, Value::String(String::from_utf8_lossy(part).into()))));
+                text.consume(length);
+                return Ok((page, self));
             }
-            Self::Download(body) => Box::new(Records::new(body, format)?),
-            Self::Open(records) => records,
         };
-        Ok((records.page(name, rows_max)?, Self::Open(records)))
+        let opened = match format {
+            Some(format) => Self::Rows(Box::new(Records::new(source, format)?)),
+            None => Self::Text(Box::new(records::decode(source)?)),
+        };
+        opened.read(name, format, rows_max)
     }
 }
 

@@ -144,7 +144,7 @@ fn cell_value(cell: Cell) -> Value {
 }
 
 /// Unpacks gzip, and tells the encoding by the first bytes.
-fn decode(source: Source) -> Result<Decoder<BufReader<Source>>, ClusterError> {
+pub(super) fn decode(source: Source) -> Result<Decoder<BufReader<Source>>, ClusterError> {
     let (mut head, mut source) = peek(source)?;
     if head.starts_with(gzip::MAGIC) {
         (head, source) = peek(Box::new(Unpacker::new(source, ExpansionLimit::default())))?;

@@ -136,6 +136,7 @@ impl Databases {
         })?;
         retention.holds().clone().keys().for_each(|name| _ = retention.release(name));
         retention.erasing.clear();
+        state.registers.remove_transient();
         for (register, value) in [
             (Register::Users, Vec::new()),
             (Register::Settings, Vec::new()),

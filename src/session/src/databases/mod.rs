@@ -95,6 +95,7 @@ impl Databases {
             pool,
             projection_memory: Arc::new(ProjectionMemory::new(budget.projection_bytes)),
             plans: Arc::new(PlanCache::new(budget.query_bytes / 16)),
+            graph_cache: Arc::new(crate::procedure_host::GraphCache::new(budget.query_bytes / 4)),
             scheduler,
             files: Arc::new(files),
             registry: Arc::new(Registry::new(shared.peer, coordinator_id(shared.peer, nonce))),

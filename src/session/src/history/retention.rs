@@ -60,7 +60,7 @@ impl TransactionManager {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
     Retention::decode(bytes)
         .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the retention policy cannot be read"))
 }
@@ -79,7 +79,10 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
         {
             advanced = Instant::now();
             let advancing = manager.change_retention(|retention, now| {
-                retention.advance(now, &manager.router.handle.database.anchors());
+                // The registers have one version, so this change fails if a graph is created meanwhile.
+                let held =
+                    manager.named_graphs()?.oldest_held(now.0).map(Timestamp).filter(|_| !mutant!(M461));
+                retention.advance_up_to(held, now, &manager.router.handle.database.anchors());
                 Ok(())
             });
             if let Some(Err(error)) = unless_stopped(&manager, advancing).await {

@@ -34,7 +34,7 @@ impl TransactionManager {
     }
 
     /// A read-only transaction at a timestamp that was issued, or is below one.
-    pub(super) fn reader_at(self: &Arc<Self>, activity: &Arc<Activity>, timestamp: Timestamp) -> Transaction {
+    pub(crate) fn reader_at(self: &Arc<Self>, activity: &Arc<Activity>, timestamp: Timestamp) -> Transaction {
         self.reader(activity, ReadSnapshot::at(timestamp).historical())
     }
 }

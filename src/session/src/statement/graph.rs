@@ -237,6 +237,10 @@ impl Graph for Transaction {
         self.core.precise()
     }
 
+    fn procedure_host(&mut self) -> Option<&mut dyn kotoba_query::ProcedureHost> {
+        Some(self)
+    }
+
     fn is_spread(&self) -> bool {
         let manager = &self.manager;
         match self.core.snapshot().locality() {

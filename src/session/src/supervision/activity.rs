@@ -153,6 +153,8 @@ pub(crate) struct Activity {
     pub(crate) is_erasing: AtomicBool,
     /// It has had an effect outside its transaction, so the server does not run it again.
     has_effect: AtomicBool,
+    /// A procedure commits batches beside its transaction, so no failure may invite a retry.
+    pub(crate) has_side_batches: AtomicBool,
     /// Where a range of history without an end has ended in its first attempt.
     pub(crate) present: OnceLock<Timestamp>,
     /// The timestamp of its latest commit. 0: none.
@@ -177,6 +179,8 @@ pub(crate) struct CurrentStatement {
     pub(crate) running: Option<(String, Instant)>,
     /// The role that the statements so far need until the transaction ends.
     pub(crate) needed: Option<Role>,
+    /// The algorithm that the statement runs.
+    pub(crate) job: Weak<crate::procedure_host::JobProgress>,
 }
 
 impl TransactionManager {
@@ -236,6 +240,7 @@ impl TransactionManager {
             pins: Mutex::default(),
             is_erasing: AtomicBool::new(false),
             has_effect: AtomicBool::new(false),
+            has_side_batches: AtomicBool::new(false),
             present: OnceLock::new(),
             committed: AtomicU64::new(0),
             properties: PropertyReads::all(),
@@ -397,6 +402,9 @@ impl Activity {
     }
 
     pub(crate) fn failure(&self, reason: Abort) -> Failure {
+        if self.has_side_batches.load(Relaxed) {
+            return reason.batch_failure();
+        }
         let (code, cause, advice) = reason.parts();
         if self.is_changing_schema.load(Relaxed) {
             let message = format!(

@@ -139,13 +139,15 @@ pub(crate) async fn watch_users(transactions: Weak<TransactionManager>) {
 impl Listing {
     fn of(id: u64, activity: &Activity) -> Self {
         let (client, elapsed, statement) = (&activity.client, activity.began.elapsed(), activity.statement());
+        let mut metadata = activity.metadata.clone();
+        metadata.extend(statement.job.upgrade().map(|job| job.metadata()));
         Self {
             id,
             username: client.login.name(),
             protocol: format!("{:?}", client.protocol).to_lowercase(),
             connection_id: client.connection_id.clone(),
             address: client.address.map(|address| address.to_string()).unwrap_or_default(),
-            metadata: WireValues::of(&[Value::Map(Arc::new(activity.metadata.clone()))]),
+            metadata: WireValues::of(&[Value::Map(Arc::new(metadata))]),
             status: match activity.status() {
                 _ if activity.is_committing() => "Closing".into(),
                 Ok(()) => "Running".into(),

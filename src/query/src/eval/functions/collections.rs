@@ -9,17 +9,19 @@ use crate::{
 };
 
 /// A function from a list to a list.
-const fn of_list(name: &'static str, arguments: (usize, usize), body: super::Body) -> Function {
-    Function::new(name, arguments, body).of(Kind::LIST).gives(Kind::LIST)
+const fn of_list(signature: &'static str, description: &'static str, body: super::Body) -> Function {
+    Function::new(signature, description, body).of(Kind::LIST).gives(Kind::LIST)
 }
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    of_list("coll.distinct", (1, 1), distinct),
-    of_list("coll.flatten", (1, 2), |a, env| {
-        flatten(&a[0], a.get(1).map_or(Ok(1), |depth| count("coll.flatten", depth))?, env)
-    })
+    of_list("coll.distinct(list)", "the list without repeats", distinct),
+    of_list(
+        "coll.flatten(list, [depth])",
+        "with inner lists spliced in, one level deep by default",
+        |a, env| flatten(&a[0], a.get(1).map_or(Ok(1), |depth| count("coll.flatten", depth))?, env),
+    )
     .metered(),
-    of_list("coll.insert", (3, 3), |a, env| {
+    of_list("coll.insert(list, index, x)", "with one more item", |a, env| {
         if a[..2].contains(&Value::Null) {
             return Ok(Value::Null);
         }
@@ -27,20 +29,26 @@ pub(super) const FUNCTIONS: &[Function] = &[
         ListBuilder::collect(before.iter().chain(&a[2..]).chain(after).cloned(), "coll.insert()", env.meter)
     })
     .with_null(),
-    of_list("coll.remove", (2, 2), |a, env| {
+    of_list("coll.remove(list, index)", "without an item", |a, env| {
         let (before, after) = split("coll.remove", a, 1)?;
         ListBuilder::collect(before.iter().chain(after).cloned(), "coll.remove()", env.meter)
     }),
-    of_list("coll.sort", (1, 1), sort),
-    Function::new("coll.indexOf", (2, 2), index_of).of(Kind::LIST).gives(Kind::INTEGER),
-    Function::new("coll.max", (1, 1), max).of(Kind::LIST),
-    Function::new("coll.min", (1, 1), min).of(Kind::LIST),
-    Function::new("vector.similarity.cosine", (2, 2), |a, _| Similarity::Cosine.of(&a[0], &a[1]))
+    of_list("coll.sort(list)", "in the order of `ORDER BY`", sort),
+    Function::new("coll.indexOf(list, x)", "the first position of `x`, or -1", index_of)
         .of(Kind::LIST)
-        .gives(Kind::FLOAT),
-    Function::new("vector.similarity.euclidean", (2, 2), |a, _| Similarity::Euclidean.of(&a[0], &a[1]))
-        .of(Kind::LIST)
-        .gives(Kind::FLOAT),
+        .gives(Kind::INTEGER),
+    Function::new("coll.max(list)", "an extreme in the order of `ORDER BY`", max).of(Kind::LIST),
+    Function::new("coll.min(list)", "an extreme in the order of `ORDER BY`", min).of(Kind::LIST),
+    Function::new("vector.similarity.cosine(a, b)", "(1 + cosine) / 2", |a, _| {
+        Similarity::Cosine.of(&a[0], &a[1])
+    })
+    .of(Kind::LIST)
+    .gives(Kind::FLOAT),
+    Function::new("vector.similarity.euclidean(a, b)", "1 / (1 + distance²)", |a, _| {
+        Similarity::Euclidean.of(&a[0], &a[1])
+    })
+    .of(Kind::LIST)
+    .gives(Kind::FLOAT),
 ];
 
 pub(super) fn distinct(arguments: &[Value], env: &Environment<'_>) -> Result<Value, Error> {
@@ -57,17 +65,17 @@ pub(super) fn sort(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Er
     Ok(Value::List(sorted.into()))
 }
 
-pub(super) fn index_of(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+fn index_of(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
     let mut numbered = (0..).zip(items("coll.indexOf", &arguments[0])?);
     let found = numbered.find(|(_, item)| equal(item, &arguments[1]) == Some(true));
     Ok(Value::Integer(found.map_or(-1, |(index, _)| index)))
 }
 
-pub(super) fn max(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+fn max(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
     Ok(items("coll.max", &arguments[0])?.iter().max_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
 }
 
-pub(super) fn min(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
+fn min(arguments: &[Value], _: &Environment<'_>) -> Result<Value, Error> {
     Ok(items("coll.min", &arguments[0])?.iter().min_by(|a, b| order(a, b)).cloned().unwrap_or(Value::Null))
 }
 

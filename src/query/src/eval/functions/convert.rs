@@ -12,29 +12,71 @@ use super::{
 };
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("toBoolean", (1, 1), |a, _| to_boolean(&a[0])).gives(Kind::BOOLEAN),
-    Function::new("toInteger", (1, 1), |a, _| to_integer(&a[0])).gives(Kind::INTEGER),
-    Function::new("toFloat", (1, 1), |a, _| to_float_value(&a[0])).gives(Kind::FLOAT),
-    Function::new("toString", (1, 1), |a, _| to_string(&a[0])).gives(Kind::STRING),
-    Function::new("toBooleanOrNull", (1, 1), |a, _| Ok(or_null(to_boolean, &a[0]))).gives(Kind::BOOLEAN),
-    Function::new("toIntegerOrNull", (1, 1), |a, _| Ok(or_null(to_integer, &a[0]))).gives(Kind::INTEGER),
-    Function::new("toFloatOrNull", (1, 1), |a, _| Ok(or_null(to_float_value, &a[0]))).gives(Kind::FLOAT),
-    Function::new("toStringOrNull", (1, 1), |a, _| Ok(or_null(to_string, &a[0]))).gives(Kind::STRING),
-    Function::new("toBooleanList", (1, 1), |a, _| each("toBooleanList", to_boolean, &a[0])).gives(Kind::LIST),
-    Function::new("toIntegerList", (1, 1), |a, _| each("toIntegerList", to_integer, &a[0])).gives(Kind::LIST),
-    Function::new("toFloatList", (1, 1), |a, _| each("toFloatList", to_float_value, &a[0])).gives(Kind::LIST),
-    Function::new("toStringList", (1, 1), |a, _| each("toStringList", to_string, &a[0])).gives(Kind::LIST),
-    Function::new("coalesce", (1, usize::MAX), |a, _| {
+    Function::new("toBoolean(x)", "the converted value; null if a string does not parse", |a, _| {
+        to_boolean(&a[0])
+    })
+    .gives(Kind::BOOLEAN),
+    Function::new(
+        "toInteger(x)",
+        "drops the fraction, reads a string as an exact decimal, and is null outside 64 bits",
+        |a, _| to_integer(&a[0]),
+    )
+    .gives(Kind::INTEGER),
+    Function::new("toFloat(x)", "the converted value; null if a string does not parse", |a, _| {
+        to_float_value(&a[0])
+    })
+    .gives(Kind::FLOAT),
+    Function::new("toString(x)", "the converted value; null if a string does not parse", |a, _| {
+        to_string(&a[0])
+    })
+    .gives(Kind::STRING),
+    Function::new("toBooleanOrNull(x)", "the converted value; null also for an unsuitable type", |a, _| {
+        Ok(or_null(to_boolean, &a[0]))
+    })
+    .gives(Kind::BOOLEAN),
+    Function::new("toIntegerOrNull(x)", "the converted value; null also for an unsuitable type", |a, _| {
+        Ok(or_null(to_integer, &a[0]))
+    })
+    .gives(Kind::INTEGER),
+    Function::new("toFloatOrNull(x)", "the converted value; null also for an unsuitable type", |a, _| {
+        Ok(or_null(to_float_value, &a[0]))
+    })
+    .gives(Kind::FLOAT),
+    Function::new("toStringOrNull(x)", "the converted value; null also for an unsuitable type", |a, _| {
+        Ok(or_null(to_string, &a[0]))
+    })
+    .gives(Kind::STRING),
+    Function::new("toBooleanList(list)", "each item converted, or null", |a, _| {
+        each("toBooleanList", to_boolean, &a[0])
+    })
+    .gives(Kind::LIST),
+    Function::new("toIntegerList(list)", "each item converted, or null", |a, _| {
+        each("toIntegerList", to_integer, &a[0])
+    })
+    .gives(Kind::LIST),
+    Function::new("toFloatList(list)", "each item converted, or null", |a, _| {
+        each("toFloatList", to_float_value, &a[0])
+    })
+    .gives(Kind::LIST),
+    Function::new("toStringList(list)", "each item converted, or null", |a, _| {
+        each("toStringList", to_string, &a[0])
+    })
+    .gives(Kind::LIST),
+    Function::new("coalesce(x, …)", "the first argument that is not null", |a, _| {
         Ok(a.iter().find(|value| **value != Value::Null).cloned().unwrap_or(Value::Null))
     })
     .with_null(),
-    Function::new("nullIf", (2, 2), |a, _| {
+    Function::new("nullIf(a, b)", "null if `a = b`, otherwise `a`", |a, _| {
         Ok(if equal(&a[0], &a[1]) == Some(true) { Value::Null } else { a[0].clone() })
     })
     .with_null(),
-    Function::new("valueType", (1, 1), |a, _| Ok(Value::String(value_type::name(&a[0]).into())))
-        .with_null()
-        .gives(Kind::STRING),
+    Function::new(
+        "valueType(x)",
+        "the most precise type, such as `LIST<INTEGER NOT NULL> NOT NULL`; `ANY` for a union of over 100",
+        |a, _| Ok(Value::String(value_type::name(&a[0]).into())),
+    )
+    .with_null()
+    .gives(Kind::STRING),
 ];
 
 fn to_boolean(value: &Value) -> Result<Value, Error> {

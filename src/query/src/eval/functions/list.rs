@@ -11,24 +11,33 @@ use super::{
 const SIZED: Kind = Kind::LIST.or(Kind::STRING).or(Kind::MAP);
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("size", (1, 1), |a, env| size(&a[0], env)).of(SIZED).gives(Kind::INTEGER).metered(),
-    Function::new("isEmpty", (1, 1), |a, env| Ok(Value::Boolean(size(&a[0], env)? == Value::Integer(0))))
+    Function::new("size(x)", "the length of a list, string or map", |a, env| size(&a[0], env))
         .of(SIZED)
-        .gives(Kind::BOOLEAN)
+        .gives(Kind::INTEGER)
         .metered(),
-    Function::new("head", (1, 1), |a, _| Ok(items("head", &a[0])?.first().cloned().unwrap_or(Value::Null)))
-        .of(Kind::LIST)
-        .metered(),
-    Function::new("last", (1, 1), |a, _| Ok(items("last", &a[0])?.last().cloned().unwrap_or(Value::Null)))
-        .of(Kind::LIST)
-        .metered(),
-    Function::new("tail", (1, 1), |a, env| {
+    Function::new("isEmpty(x)", "whether a list, string or map is empty", |a, env| {
+        Ok(Value::Boolean(size(&a[0], env)? == Value::Integer(0)))
+    })
+    .of(SIZED)
+    .gives(Kind::BOOLEAN)
+    .metered(),
+    Function::new("head(list)", "the first item", |a, _| {
+        Ok(items("head", &a[0])?.first().cloned().unwrap_or(Value::Null))
+    })
+    .of(Kind::LIST)
+    .metered(),
+    Function::new("last(list)", "the last item", |a, _| {
+        Ok(items("last", &a[0])?.last().cloned().unwrap_or(Value::Null))
+    })
+    .of(Kind::LIST)
+    .metered(),
+    Function::new("tail(list)", "all items but the first", |a, env| {
         ListBuilder::collect(items("tail", &a[0])?.iter().skip(1).cloned(), "tail()", env.meter)
     })
     .of(Kind::LIST)
     .gives(Kind::LIST)
     .metered(),
-    Function::new("reverse", (1, 1), |a, env| match &a[0] {
+    Function::new("reverse(x)", "a list or string backwards", |a, env| match &a[0] {
         Value::List(items) => ListBuilder::collect(items.iter().rev().cloned(), "reverse()", env.meter),
         Value::String(text) => {
             bounds::build_text("reverse()", text.len(), env.meter, || text.chars().rev().collect())
@@ -37,9 +46,20 @@ pub(super) const FUNCTIONS: &[Function] = &[
     })
     .of(Kind::LIST.or(Kind::STRING))
     .metered(),
-    Function::new("range", (2, 3), |a, env| ListBuilder::collect(Items::range(a)?, "range()", env.meter))
-        .gives(Kind::LIST)
-        .metered(),
+    Function::new("range(start, end, [step])", "integers, including `end`", |a, env| {
+        ListBuilder::collect(Items::range(a)?, "range()", env.meter)
+    })
+    .gives(Kind::LIST)
+    .metered(),
+    Function::syntax("all(x IN list WHERE p)", "whether `p` holds for every item"),
+    Function::syntax("any(x IN list WHERE p)", "whether `p` holds for some item"),
+    Function::syntax("none(x IN list WHERE p)", "whether `p` holds for no item"),
+    Function::syntax("single(x IN list WHERE p)", "whether `p` holds for exactly one item"),
+    Function::syntax("reduce(a = first, x IN list | next)", "a left fold"),
+    Function::syntax(
+        "allReduce(a = first, x IN list | next, p)",
+        "whether `p` holds after every step of a fold",
+    ),
 ];
 
 fn size(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {

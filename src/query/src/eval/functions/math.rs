@@ -12,8 +12,8 @@ use super::{
 
 /// A function from float to float.
 macro_rules! real {
-    ($name:literal, $body:expr) => {
-        Function::new($name, (1, 1), |a, _| {
+    ($name:literal, $description:literal, $body:expr) => {
+        Function::new(concat!($name, "(x)"), $description, |a, _| {
             let body: fn(f64) -> f64 = $body;
             Ok(Value::Float(body(float($name, &a[0])?)))
         })
@@ -23,7 +23,7 @@ macro_rules! real {
 }
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("abs", (1, 1), |a, _| match &a[0] {
+    Function::new("abs(x)", "the magnitude", |a, _| match &a[0] {
         Value::Integer(number) => {
             number.checked_abs().map(Value::Integer).ok_or_else(|| overflow("This number"))
         }
@@ -31,44 +31,50 @@ pub(super) const FUNCTIONS: &[Function] = &[
     })
     .of(Kind::NUMBER)
     .gives(Kind::NUMBER),
-    Function::new("sign", (1, 1), |a, _| {
+    Function::new("sign(x)", "-1, 0 or 1", |a, _| {
         let number = float("sign", &a[0])?;
         Ok(Value::Integer(i64::from(number > 0.0) - i64::from(number < 0.0)))
     })
     .of(Kind::NUMBER)
     .gives(Kind::INTEGER),
-    Function::new("isNaN", (1, 1), |a, _| Ok(Value::Boolean(float("isNaN", &a[0])?.is_nan())))
+    Function::new("isNaN(x)", "whether it is NaN", |a, _| {
+        Ok(Value::Boolean(float("isNaN", &a[0])?.is_nan()))
+    })
+    .of(Kind::NUMBER)
+    .gives(Kind::BOOLEAN),
+    Function::new("round(x, [precision], [mode])", "a float, rounded as said below", |a, _| round(a))
         .of(Kind::NUMBER)
-        .gives(Kind::BOOLEAN),
-    Function::new("round", (1, 3), |a, _| round(a)).of(Kind::NUMBER).gives(Kind::FLOAT),
-    Function::new("rand", (0, 0), |_, env| Ok(Value::Float(fraction(env)))).gives(Kind::FLOAT).volatile(),
-    Function::new("atan2", (2, 2), |a, _| {
+        .gives(Kind::FLOAT),
+    Function::new("rand()", "a float in [0, 1)", |_, env| Ok(Value::Float(fraction(env))))
+        .gives(Kind::FLOAT)
+        .volatile(),
+    Function::new("atan2(y, x)", "the angle of a point, in radians", |a, _| {
         Ok(Value::Float(float("atan2", &a[0])?.atan2(float("atan2", &a[1])?)))
     })
     .of(Kind::NUMBER)
     .gives(Kind::FLOAT),
-    Function::new("pi", (0, 0), |_, _| Ok(Value::Float(std::f64::consts::PI))).gives(Kind::FLOAT),
-    Function::new("e", (0, 0), |_, _| Ok(Value::Float(std::f64::consts::E))).gives(Kind::FLOAT),
-    real!("ceil", f64::ceil),
-    real!("floor", f64::floor),
-    real!("exp", f64::exp),
-    real!("log", f64::ln),
-    real!("log10", f64::log10),
-    real!("sqrt", f64::sqrt),
-    real!("sin", f64::sin),
-    real!("cos", f64::cos),
-    real!("tan", f64::tan),
-    real!("cot", |x| 1.0 / x.tan()),
-    real!("asin", f64::asin),
-    real!("acos", f64::acos),
-    real!("atan", f64::atan),
-    real!("sinh", f64::sinh),
-    real!("cosh", f64::cosh),
-    real!("tanh", f64::tanh),
-    real!("coth", |x| 1.0 / x.tanh()),
-    real!("degrees", f64::to_degrees),
-    real!("radians", f64::to_radians),
-    real!("haversin", |x| (1.0 - x.cos()) / 2.0),
+    Function::new("pi()", "the constant", |_, _| Ok(Value::Float(std::f64::consts::PI))).gives(Kind::FLOAT),
+    Function::new("e()", "the constant", |_, _| Ok(Value::Float(std::f64::consts::E))).gives(Kind::FLOAT),
+    real!("ceil", "a whole float", f64::ceil),
+    real!("floor", "a whole float", f64::floor),
+    real!("exp", "e to the power of `x`", f64::exp),
+    real!("log", "the natural logarithm", f64::ln),
+    real!("log10", "the decimal logarithm", f64::log10),
+    real!("sqrt", "the square root", f64::sqrt),
+    real!("sin", "trigonometry, in radians", f64::sin),
+    real!("cos", "trigonometry, in radians", f64::cos),
+    real!("tan", "trigonometry, in radians", f64::tan),
+    real!("cot", "trigonometry, in radians", |x| 1.0 / x.tan()),
+    real!("asin", "trigonometry, in radians", f64::asin),
+    real!("acos", "trigonometry, in radians", f64::acos),
+    real!("atan", "trigonometry, in radians", f64::atan),
+    real!("sinh", "the hyperbolic function", f64::sinh),
+    real!("cosh", "the hyperbolic function", f64::cosh),
+    real!("tanh", "the hyperbolic function", f64::tanh),
+    real!("coth", "the hyperbolic function", |x| 1.0 / x.tanh()),
+    real!("degrees", "the angle in that unit", f64::to_degrees),
+    real!("radians", "the angle in that unit", f64::to_radians),
+    real!("haversin", "trigonometry, in radians", |x| (1.0 - x.cos()) / 2.0),
 ];
 
 pub(super) fn float(function: &str, value: &Value) -> Result<f64, Error> {

@@ -1,14 +1,18 @@
-//! Functions, in tables by topic.
+//! The registry of functions, in tables by topic. `SHOW FUNCTIONS` and the tables of `docs/functions.md` come from it.
 
-mod apoc;
+mod aggregates;
+pub(crate) mod apoc;
 mod collections;
 mod convert;
+mod gds;
 mod graph;
 mod list;
 mod math;
 mod point;
-pub(crate) mod reference;
+#[cfg(test)]
+mod reference;
 mod string;
+mod time;
 
 use std::fmt;
 
@@ -65,9 +69,23 @@ impl Kind {
 
 type Body = fn(&[Value], &Environment<'_>) -> Result<Value, Error>;
 
-/// A function that needs nothing but its arguments and the context.
+#[derive(Clone, Copy)]
+pub(crate) enum Implementation {
+    /// It needs nothing but its arguments and the context.
+    Scalar(Body),
+    /// A Cypher expression, which sees the arguments under the names of the signature.
+    Cypher(&'static str),
+    Aggregate(super::AggregateKind),
+    Temporal,
+    /// The parser or the binder treats it specially.
+    Syntax,
+}
+
+/// An entry of the registry.
 pub struct Function {
     pub name: &'static str,
+    pub(crate) signature: &'static str,
+    pub(crate) description: &'static str,
     /// The fewest and the most arguments.
     pub(crate) arguments: (usize, usize),
     /// What the first argument can be: others are refused before the statement runs.
@@ -79,20 +97,53 @@ pub struct Function {
     takes_null: bool,
     /// Whether its body accounts for its own work and memory. Others are taken to read and copy their arguments.
     is_metered: bool,
-    body: Body,
+    pub(crate) implementation: Implementation,
 }
 
 impl Function {
-    const fn new(name: &'static str, arguments: (usize, usize), body: Body) -> Self {
+    pub(crate) const fn new(signature: &'static str, description: &'static str, body: Body) -> Self {
+        Self::with(signature, description, Implementation::Scalar(body))
+    }
+
+    const fn cypher(signature: &'static str, description: &'static str, expression: &'static str) -> Self {
+        Self::with(signature, description, Implementation::Cypher(expression))
+    }
+
+    const fn syntax(signature: &'static str, description: &'static str) -> Self {
+        Self::with(signature, description, Implementation::Syntax)
+    }
+
+    /// A signature is like `name(required, [optional])`, or ends with `, …)` for any number of arguments.
+    const fn with(
+        signature: &'static str,
+        description: &'static str,
+        implementation: Implementation,
+    ) -> Self {
+        let (bytes, mut name, mut index) = (signature.as_bytes(), signature, 1);
+        let (mut fewest, mut most) = (0, 0);
+        while index < bytes.len() {
+            if bytes[index] == b'(' {
+                name = signature.split_at(index).0;
+            }
+            (fewest, most) = match (bytes[index - 1], bytes[index]) {
+                (b'(' | b' ', b'[') => (fewest, most + 1),
+                (b'(' | b' ', b'a'..=b'z') => (fewest + 1, most + 1),
+                (b' ', 0x80..) => (fewest, usize::MAX),
+                _ => (fewest, most),
+            };
+            index += 1;
+        }
         Self {
             name,
-            arguments,
+            signature,
+            description,
+            arguments: (fewest, most),
             accepts: Kind::ANY,
             result: Kind::ANY,
             is_volatile: false,
             takes_null: false,
             is_metered: false,
-            body,
+            implementation,
         }
     }
 
@@ -116,18 +167,41 @@ impl Function {
         Self { is_metered: true, ..self }
     }
 
+    pub(crate) fn argument_names(&self) -> impl Iterator<Item = &'static str> {
+        self.signature[self.name.len()..]
+            .split(|letter: char| !letter.is_alphanumeric())
+            .filter(|name| !name.is_empty())
+    }
+
+    pub(crate) fn check_count(&self, given: usize, at: usize) -> Result<(), Error> {
+        let (fewest, most) = self.arguments;
+        if (fewest..=most).contains(&given) {
+            return Ok(());
+        }
+        let count = if fewest == most { fewest.to_string() } else { format!("{fewest} to {most}") };
+        let message = format!(
+            "{}() takes {count} argument{}, not {given}",
+            self.name,
+            if most == 1 { "" } else { "s" }
+        );
+        Err(Error::syntax("InvalidNumberOfArguments", at, message))
+    }
+
     pub(crate) fn call(&self, arguments: Vec<Value>, env: &Environment<'_>) -> Result<Value, Error> {
+        let Implementation::Scalar(body) = self.implementation else {
+            unreachable!("the binder replaces other calls")
+        };
         if !self.takes_null && arguments.contains(&Value::Null) {
             return Ok(Value::Null);
         }
         if self.is_metered {
-            return (self.body)(&arguments, env);
+            return body(&arguments, env);
         }
         env.meter.tick(arguments.iter().map(|argument| 4 + env.meter.cost(argument)).sum())?;
         let copied =
             arguments.first().filter(|_| self.result.meets(Kind::STRING.or(Kind::LIST).or(Kind::MAP)));
         let reservation = env.meter.reserve(2 * copied.map_or(0, shallow_bytes), self.name)?;
-        let result = (self.body)(&arguments, env)?;
+        let result = body(&arguments, env)?;
         drop((reservation, arguments));
         env.meter.adopt(result, self.name)
     }
@@ -145,27 +219,50 @@ impl fmt::Debug for Function {
     }
 }
 
-/// The function with this name, in any case.
-pub(crate) fn function(name: &str) -> Option<&'static Function> {
-    functions().find(|function| function.name.eq_ignore_ascii_case(name))
+pub(crate) const CATEGORIES: &[(&str, &[&[Function]])] = &[
+    ("Graph", &[graph::FUNCTIONS]),
+    ("LOAD CSV", &[graph::OF_CSV]),
+    ("Lists", &[list::FUNCTIONS, collections::FUNCTIONS]),
+    ("Strings", &[string::FUNCTIONS]),
+    ("Numbers", &[math::FUNCTIONS]),
+    ("Types and null", &[convert::FUNCTIONS]),
+    ("Points", &[point::FUNCTIONS]),
+    ("Dates, times and durations", &[time::OF_TYPES, time::FUNCTIONS]),
+    ("Aggregates", &[aggregates::FUNCTIONS]),
+    (
+        "APOC",
+        &[
+            apoc::collections::FUNCTIONS,
+            apoc::maps::FUNCTIONS,
+            apoc::strings::FUNCTIONS,
+            apoc::json::FUNCTIONS,
+            apoc::dates::FUNCTIONS,
+            apoc::FUNCTIONS,
+            crate::procedures::refactor::FUNCTIONS,
+        ],
+    ),
+    ("Graph algorithms", &[gds::FUNCTIONS]),
+];
+
+fn entries() -> impl Iterator<Item = (&'static str, &'static Function)> {
+    CATEGORIES
+        .iter()
+        .flat_map(|(category, tables)| tables.iter().copied().flatten().map(|function| (*category, function)))
 }
 
-/// All of them.
+/// The function with this name, in any case.
+pub(crate) fn function(name: &str) -> Option<&'static Function> {
+    entries().map(|entry| entry.1).find(|function| function.name.eq_ignore_ascii_case(name))
+}
+
+/// Those that users can call, each with its category.
+pub(crate) fn listed() -> impl Iterator<Item = (&'static str, &'static Function)> {
+    entries().filter(|entry| !crate::procedures::is_internal(entry.1.name))
+}
+
+/// The functions that users can call.
 pub fn functions() -> impl Iterator<Item = &'static Function> {
-    const TABLES: [&[Function]; 11] = [
-        convert::FUNCTIONS,
-        graph::FUNCTIONS,
-        list::FUNCTIONS,
-        math::FUNCTIONS,
-        point::FUNCTIONS,
-        string::FUNCTIONS,
-        collections::FUNCTIONS,
-        apoc::FUNCTIONS,
-        apoc::collections::FUNCTIONS,
-        apoc::json::FUNCTIONS,
-        apoc::strings::FUNCTIONS,
-    ];
-    TABLES.into_iter().flatten()
+    listed().map(|entry| entry.1)
 }
 
 /// Refuses an argument.

@@ -5,7 +5,7 @@ use super::{
         error::Error,
         value::{Map, Point, Value},
     },
-    Function, Kind, math, mismatch,
+    Environment, Function, Kind, math, mismatch,
 };
 
 /// The Earth's radius in metres, as Neo4j has it.
@@ -16,14 +16,19 @@ const SYSTEMS: [(&str, i64); 4] =
     [("wgs-84", 4326), ("wgs-84-3d", 4979), ("cartesian", 7203), ("cartesian-3d", 9157)];
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("point", (1, 1), |a, _| point(&a[0])).of(Kind::MAP).gives(Kind::OTHER),
-    Function::new("distance", (2, 2), |a, _| distance(&a[0], &a[1])),
-    Function::new("point.distance", (2, 2), |a, _| distance(&a[0], &a[1])),
-    Function::new("point.withinBBox", (3, 3), |a, _| within(&a[0], &a[1], &a[2])).gives(Kind::BOOLEAN),
+    Function::new("point(map)", "Cartesian from `x`, `y`, `[z]`; WGS 84 from `longitude`, `latitude`, `[height]`; or as `crs` or `srid` says", |a, env| point(&a[0], env)).of(HAS_PROPERTIES).gives(Kind::OTHER),
+    Function::new("distance(a, b)", "Euclidean, or great-circle in metres; null across coordinate systems", |a, _| distance(&a[0], &a[1])),
+    Function::new("point.distance(a, b)", "Euclidean, or great-circle in metres; null across coordinate systems", |a, _| distance(&a[0], &a[1])),
+    Function::new("point.withinBBox(p, lowerLeft, upperRight)", "whether `p` is in the box, which may cross the 180th meridian", |a, _| within(&a[0], &a[1], &a[2])).gives(Kind::BOOLEAN),
 ];
 
-fn point(value: &Value) -> Result<Value, Error> {
-    let Value::Map(map) = value else { return Err(mismatch("point", "a map", value)) };
+const HAS_PROPERTIES: Kind = Kind::MAP.or(Kind::NODE).or(Kind::RELATIONSHIP);
+
+fn point(value: &Value, env: &Environment<'_>) -> Result<Value, Error> {
+    if !Kind::of_value(value).meets(HAS_PROPERTIES) {
+        return Err(mismatch("point", "a map or an entity", value));
+    }
+    let map = env.properties(value)?;
     let is_geographic = !(map.contains_key("x") && map.contains_key("y"));
     let [x, y] = if is_geographic { ["longitude", "latitude"] } else { ["x", "y"] }.map(|key| map.get(key));
     let z = map.get("z").or_else(|| map.get("height"));

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{
-    super::super::{error::Error, temporal, value::Value},
+    super::super::{error::Error, value::Value},
     super::{ListBuilder, bounds},
     Environment, Function, Kind, mismatch,
 };
 
 /// A function from text to text.
 macro_rules! textual {
-    ($name:literal, $body:expr) => {
-        Function::new($name, (1, 1), |a, _| {
+    ($name:literal, $description:literal, $body:expr) => {
+        Function::new(concat!($name, "(s)"), $description, |a, _| {
             let body: fn(&str) -> String = $body;
             Ok(Value::String(body(text($name, &a[0])?).into()))
         })
@@ -23,19 +23,19 @@ macro_rules! textual {
 }
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    textual!("toLower", str::to_lowercase),
-    textual!("lower", str::to_lowercase),
-    textual!("toUpper", str::to_uppercase),
-    textual!("upper", str::to_uppercase),
-    Function::new("trim", (1, 2), |a, _| trim("trim", a, true, true)).of(Kind::STRING).gives(Kind::STRING),
-    Function::new("btrim", (1, 2), |a, _| trim("btrim", a, true, true)).of(Kind::STRING).gives(Kind::STRING),
-    Function::new("ltrim", (1, 2), |a, _| trim("ltrim", a, true, false)).of(Kind::STRING).gives(Kind::STRING),
-    Function::new("rtrim", (1, 2), |a, _| trim("rtrim", a, false, true)).of(Kind::STRING).gives(Kind::STRING),
-    Function::new("split", (2, 2), |a, env| split(&a[0], &a[1], env))
+    textual!("toLower", "in lower case", str::to_lowercase),
+    textual!("lower", "in lower case", str::to_lowercase),
+    textual!("toUpper", "in upper case", str::to_uppercase),
+    textual!("upper", "in upper case", str::to_uppercase),
+    Function::new("trim(s, [chars])", "without whitespace, or `chars`, at both ends. Also `trim(LEADING chars FROM s)`, `TRAILING` and `BOTH`", |a, _| trim("trim", a, true, true)).of(Kind::STRING).gives(Kind::STRING),
+    Function::new("btrim(s, [chars])", "without whitespace, or `chars`, at both ends. Also `trim(LEADING chars FROM s)`, `TRAILING` and `BOTH`", |a, _| trim("btrim", a, true, true)).of(Kind::STRING).gives(Kind::STRING),
+    Function::new("ltrim(s, [chars])", "without whitespace, or `chars`, at one end", |a, _| trim("ltrim", a, true, false)).of(Kind::STRING).gives(Kind::STRING),
+    Function::new("rtrim(s, [chars])", "without whitespace, or `chars`, at one end", |a, _| trim("rtrim", a, false, true)).of(Kind::STRING).gives(Kind::STRING),
+    Function::new("split(s, delimiter)", "the parts; takes a list of delimiters too", |a, env| split(&a[0], &a[1], env))
         .of(Kind::STRING)
         .gives(Kind::LIST)
         .metered(),
-    Function::new("replace", (3, 4), |a, env| {
+    Function::new("replace(s, old, new, [n])", "with every `old` replaced, or the first `n`", |a, env| {
         env.meter.tick(env.meter.cost(&a[0]) + env.meter.cost(&a[1]))?;
         let (from, to) = (text("replace", &a[1])?, text("replace", &a[2])?);
         let whole = text("replace", &a[0])?;
@@ -49,54 +49,41 @@ pub(super) const FUNCTIONS: &[Function] = &[
     .metered()
     .of(Kind::STRING)
     .gives(Kind::STRING),
-    Function::new("substring", (2, 3), |a, _| {
+    Function::new("substring(s, start, [n])", "a part of a string", |a, _| {
         let length = a.get(2).map_or(Ok(usize::MAX), |length| count("substring", length))?;
         let text = text("substring", &a[0])?.chars().skip(count("substring", &a[1])?).take(length);
         Ok(Value::String(text.collect::<String>().into()))
     })
     .of(Kind::STRING)
     .gives(Kind::STRING),
-    Function::new("left", (2, 2), |a, _| {
+    Function::new("left(s, n)", "a part of a string", |a, _| {
         let text = text("left", &a[0])?.chars().take(count("left", &a[1])?);
         Ok(Value::String(text.collect::<String>().into()))
     })
     .of(Kind::STRING)
     .gives(Kind::STRING),
-    Function::new("right", (2, 2), |a, _| {
+    Function::new("right(s, n)", "a part of a string", |a, _| {
         let text = text("right", &a[0])?;
         let skipped = text.chars().count().saturating_sub(count("right", &a[1])?);
         Ok(Value::String(text.chars().skip(skipped).collect::<String>().into()))
     })
     .of(Kind::STRING)
     .gives(Kind::STRING),
-    Function::new("char_length", (1, 1), |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
-    Function::new("character_length", (1, 1), |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
-    Function::new("normalize", (1, 2), |a, _| {
+    Function::new("char_length(s)", "the length", |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
+    Function::new("character_length(s)", "the length", |a, _| characters(&a[0])).of(Kind::STRING).gives(Kind::INTEGER),
+    Function::new("normalize(s, [NFC])", "in a Unicode normal form", |a, _| {
         Ok(Value::String(normalized(text("normalize", &a[0])?, a.get(1))?.into()))
     })
     .of(Kind::STRING)
     .gives(Kind::STRING),
-    Function::new("isNormalized", (1, 2), |a, _| match &a[0] {
+    Function::new("isNormalized(s, ['NFC'])", "whether it is in a Unicode normal form. Also `s IS NFC NORMALIZED`", |a, _| match &a[0] {
         Value::String(text) => Ok(Value::Boolean(normalized(text, a.get(1))? == **text)),
         _ => Ok(Value::Null),
     })
     .gives(Kind::BOOLEAN),
-    Function::new("format", (1, 2), |a, _| {
-        let pattern = a.get(1).map(|pattern| text("format", pattern)).transpose()?;
-        Ok(Value::String(temporal::format(&a[0], pattern)?.into()))
-    })
-    .of(Kind::OTHER)
-    .gives(Kind::STRING),
-    Function::new("randomUUID", (0, 0), |_, env| Ok(Value::String(uuid(env).into())))
+    Function::new("randomUUID()", "a version 4 UUID; not suitable as a secret", |_, env| Ok(Value::String(uuid(env).into())))
         .gives(Kind::STRING)
         .volatile(),
-    Function::new("timestamp", (0, 0), |_, env| {
-        let now = &env.context.now;
-        Ok(Value::Integer(
-            now.seconds.saturating_mul(1000).saturating_add(i64::from(now.nanoseconds / 1_000_000)),
-        ))
-    })
-    .gives(Kind::INTEGER),
 ];
 
 pub(super) fn text<'v>(function: &str, value: &'v Value) -> Result<&'v str, Error> {

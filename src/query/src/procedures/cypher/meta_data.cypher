@@ -1,3 +1,4 @@
+CALL internal.metaOptions(config) YIELD options
 CALL () {
   { CALL db.indexes() YIELD labelsOrTypes, properties, type RETURN labelsOrTypes, properties, 'INDEX' AS type }
   UNION ALL
@@ -18,8 +19,8 @@ CALL () {
   RETURN type(r) AS label, property, count(*) AS count, min(apoc.meta.cypher.type(r[property])) AS type, [] AS other, 'relationship' AS elementType
 }
 LET kind = CASE WHEN elementType = 'relationship' THEN label WHEN type = 'RELATIONSHIP' THEN property END
-FILTER elementType = 'relationship' OR label IN coalesce(config.includeLabels, [label]) AND NOT label IN coalesce(config.excludeLabels, [])
-FILTER kind IS NULL OR kind IN coalesce(config.includeRels, [kind]) AND NOT kind IN coalesce(config.excludeRels, [])
+FILTER elementType = 'relationship' OR label IN coalesce(options.includeLabels, [label]) AND NOT label IN coalesce(options.excludeLabels, [])
+FILTER kind IS NULL OR kind IN coalesce(options.includeRels, [kind]) AND NOT kind IN coalesce(options.excludeRels, [])
 LET own = [rule IN rules WHERE label IN rule.labels AND property IN rule.properties | rule.type]
 RETURN label, property, count, split(type, ' ')[0] AS type, type STARTS WITH 'LIST' AS array, other, [] AS otherLabels, elementType,
   'INDEX' IN own AS index,

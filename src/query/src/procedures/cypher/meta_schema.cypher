@@ -1,3 +1,4 @@
+CALL internal.metaOptions(config) YIELD options
 CALL (config) {
   CALL apoc.meta.data(config) YIELD label, property, type, index, unique, existence, array, elementType WHERE type <> 'RELATIONSHIP'
   WITH elementType + label AS owner, collect([property, {type: type, indexed: index, unique: unique, existence: existence, array: array}]) AS pairs
@@ -21,7 +22,7 @@ CALL (*) {
 }
 CALL (*) {
   MATCH ()-[r]->() WITH type(r) AS type, count(*) AS count
-  FILTER type IN coalesce(config.includeRels, [type]) AND NOT type IN coalesce(config.excludeRels, [])
+  FILTER type IN coalesce(options.includeRels, [type]) AND NOT type IN coalesce(options.excludeRels, [])
   RETURN collect([type, {type: 'relationship', count: count, properties: coalesce(propertiesOf['relationship' + type], {})}]) AS ofTypes
 }
 RETURN apoc.map.fromPairs(ofTypes + ofLabels) AS value

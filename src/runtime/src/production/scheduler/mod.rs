@@ -35,7 +35,7 @@ use tokio::{
     },
 };
 
-pub use self::turn::{attempt, checkpoint};
+pub use self::turn::{attempt, checkpoint, fork_join};
 use self::{
     slots::Slots,
     turn::{Signal, Turn},
@@ -92,6 +92,11 @@ impl Scheduler {
             turnstile: Mutex::new(()),
             steps: Arc::new(Semaphore::new((2 * cpus).clamp(4, 64))),
         })
+    }
+
+    /// How many long computations run at once.
+    pub fn parallelism(&self) -> usize {
+        self.slots.count
     }
 
     /// Cancels all jobs, now and from now on.

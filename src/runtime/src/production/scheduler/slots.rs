@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub(super) struct Slots {
-    count: usize,
+    pub(super) count: usize,
     queue: Mutex<Queue>,
 }
 

@@ -53,6 +53,32 @@ pub fn checkpoint(step: Step, tenant: u32, gives_up: &dyn Fn() -> bool) -> Resul
     CURRENT.with_borrow_mut(|turn| turn.as_mut().map_or(Ok(()), |turn| turn.check(step, tenant, gives_up)))
 }
 
+/// Runs `worker` on the calling job's thread and on spare ones, `threads` at most. Each takes a CPU slot in its checkpoints.
+pub fn fork_join(threads: usize, worker: &(dyn Fn() + Sync)) {
+    let helpers = CURRENT.with_borrow(|turn| {
+        let Some(Turn { job: Some(job), thread: Some(_), used, .. }) = turn else { return Vec::new() };
+        let helper = |permit| Turn {
+            thread: Some(permit),
+            used: INLINE_MAX.max(*used),
+            ..Turn::new(Some(Arc::clone(job)))
+        };
+        (1..threads).map_while(|_| job.scheduler.spare_thread()).map(helper).collect()
+    });
+    thread::scope(|scope| {
+        for turn in helpers {
+            // Without this thread, the others do its share.
+            let _ = thread::Builder::new().name("algorithm".into()).spawn_scoped(scope, move || {
+                CURRENT.set(Some(turn));
+                worker();
+                CURRENT.take();
+            });
+        }
+        worker();
+        // A helper may need the slot to finish.
+        CURRENT.with_borrow_mut(|turn| turn.iter_mut().for_each(|turn| turn.slot = None));
+    });
+}
+
 /// Whether the caller is a job that has its thread to itself.
 pub(super) fn has_own_thread() -> bool {
     CURRENT.with_borrow(|turn| turn.as_ref().is_some_and(|turn| turn.thread.is_some()))

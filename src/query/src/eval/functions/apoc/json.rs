@@ -17,22 +17,26 @@ const MAP_BYTES: usize = 1536;
 const ITEM_BYTES: usize = 256;
 
 pub(in super::super) const FUNCTIONS: &[Function] = &[
-    Function::new("apoc.convert.fromJsonList", (1, 1), |a, env| {
+    Function::new("apoc.convert.fromJsonList(text)", "the parsed value", |a, env| {
         parse("apoc.convert.fromJsonList", &a[0], Json::is_array, env)
     })
     .gives(Kind::LIST),
-    Function::new("apoc.convert.fromJsonMap", (1, 1), |a, env| {
+    Function::new("apoc.convert.fromJsonMap(text)", "the parsed value", |a, env| {
         parse("apoc.convert.fromJsonMap", &a[0], Json::is_object, env)
     })
     .gives(Kind::MAP),
-    Function::new("apoc.convert.toJson", (1, 1), |a, env| {
-        let mut writer =
-            Writer { json: String::new(), memory: ScopedReservation::new(env.meter, TO_JSON), env };
-        writer.value(&a[0])?;
-        let Writer { json, memory, .. } = writer;
-        drop(memory);
-        bounds::build_text(TO_JSON, json.len(), env.meter, || json)
-    })
+    Function::new(
+        "apoc.convert.toJson(x)",
+        "JSON text; times become strings. Takes no entities or points: use `properties()`",
+        |a, env| {
+            let mut writer =
+                Writer { json: String::new(), memory: ScopedReservation::new(env.meter, TO_JSON), env };
+            writer.value(&a[0])?;
+            let Writer { json, memory, .. } = writer;
+            drop(memory);
+            bounds::build_text(TO_JSON, json.len(), env.meter, || json)
+        },
+    )
     .gives(Kind::STRING)
     .with_null(),
 ];
@@ -46,21 +50,27 @@ fn parse(
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
     let source = text(function, source)?;
+    let _memory = env.meter.reserve(parsed_bytes(source), function)?;
+    match serde_json::from_str(source) {
+        Ok(Json::Null) => Ok(Value::Null),
+        Ok(json) if is_expected(&json) => Ok(from_json(json)),
+        Ok(_) => Err(Error::argument(format!("{function}() was given JSON of another type"))),
+        Err(_) if source.is_empty() => Ok(Value::Null),
+        Err(error) => Err(Error::argument(format!("{function}() was given invalid JSON: {error}"))),
+    }
+}
+
+/// The memory that parsing a text takes, at most.
+pub(crate) fn parsed_bytes(source: &str) -> usize {
     let bytes = source.bytes().map(|byte| match byte {
         b'{' => MAP_BYTES,
         b'[' | b',' => ITEM_BYTES,
         _ => 2,
     });
-    let _memory = env.meter.reserve(bytes.fold(0, usize::saturating_add), function)?;
-    match serde_json::from_str(source) {
-        Ok(Json::Null) => Ok(Value::Null),
-        Ok(json) if is_expected(&json) => Ok(from_json(json)),
-        Ok(_) => Err(Error::argument(format!("{function}() was given JSON of another type"))),
-        Err(error) => Err(Error::argument(format!("{function}() was given invalid JSON: {error}"))),
-    }
+    bytes.fold(0, usize::saturating_add)
 }
 
-fn from_json(json: Json) -> Value {
+pub(crate) fn from_json(json: Json) -> Value {
     match json {
         Json::Null => Value::Null,
         Json::Bool(truth) => Value::Boolean(truth),

@@ -1,7 +1,9 @@
 //! The functions of APOC that libraries and common statements use.
 
 pub(super) mod collections;
-pub(super) mod json;
+pub(super) mod dates;
+pub(crate) mod json;
+pub(super) mod maps;
 pub(super) mod strings;
 
 use std::sync::Arc;
@@ -11,65 +13,81 @@ use super::{
     string::{text, uuid},
 };
 use crate::{
-    Error, Node, NodeId, Relationship, RelationshipId, Value, Zone,
+    Error, Map, Node, NodeId, Relationship, RelationshipId, Value,
     eval::{label_names, show, value_type::simple_name},
     excerpt::excerpt,
-    procedures::KERNEL_VERSION,
-    temporal,
+    procedures::{KERNEL_VERSION, options::names_of, values::map},
 };
 
+const VIRTUAL: &str = "an entity that is in no graph, to be returned";
+
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("apoc.any.property", (2, 2), |a, env| {
-        Ok(env.properties(&a[0])?.get(text("apoc.any.property", &a[1])?).cloned().unwrap_or(Value::Null))
-    }),
-    Function::new("apoc.create.uuid", (0, 0), |_, env| Ok(Value::String(uuid(env).into())))
-        .gives(Kind::STRING)
-        .volatile(),
-    Function::new("apoc.create.vNode", (2, 2), |a, env| {
-        let (labels, properties) =
-            (label_names(&a[0])?.into_iter().collect(), env.properties(&a[1])?.clone());
-        Ok(Value::Node(Node { id: NodeId(virtual_id(env)), labels, properties }.into()))
+    Function::new(
+        "apoc.any.property(x, key)",
+        "a property of an entity or map; null for other values",
+        |a, env| {
+            let key = text("apoc.any.property", &a[1])?;
+            Ok(properties(&a[0], env)?.and_then(|all| all.get(key)).cloned().unwrap_or(Value::Null))
+        },
+    ),
+    Function::new(
+        "apoc.any.properties(x, [keys])",
+        "all or some properties of an entity or map",
+        |a, env| {
+            let Some(all) = properties(&a[0], env)? else { return Ok(Value::Null) };
+            let Some(keys) = a.get(1).filter(|keys| **keys != Value::Null) else {
+                return Ok(map(all.clone()));
+            };
+            let keys =
+                names_of(keys).ok_or_else(|| mismatch("apoc.any.properties", "strings for keys", keys))?;
+            Ok(map(keys.into_iter().filter_map(|key| all.get(&key).map(|value| (key, value.clone())))))
+        },
+    )
+    .gives(Kind::MAP)
+    .with_null(),
+    Function::new("apoc.create.uuid()", "a version 4 UUID; not suitable as a secret", |_, env| {
+        Ok(Value::String(uuid(env).into()))
     })
-    .gives(Kind::NODE)
+    .gives(Kind::STRING)
     .volatile(),
-    Function::new("apoc.create.vRelationship", (4, 4), |a, env| {
-        let end = |value: &Value| {
-            if let Value::Node(node) = value {
-                Ok(node.id)
-            } else {
-                Err(mismatch("apoc.create.vRelationship", "nodes", value))
-            }
-        };
-        let (kind, properties) =
-            (text("apoc.create.vRelationship", &a[1])?.into(), env.properties(&a[2])?.clone());
-        Ok(Value::Relationship(
-            Relationship {
-                id: RelationshipId(virtual_id(env)),
-                kind,
-                start: end(&a[0])?,
-                end: end(&a[3])?,
-                properties,
-            }
-            .into(),
-        ))
+    Function::new("apoc.create.vNode(labels, [map])", VIRTUAL, virtual_node)
+        .gives(Kind::NODE)
+        .volatile()
+        .with_null(),
+    Function::new("apoc.create.vRelationship(from, type, map, to)", VIRTUAL, virtual_relationship)
+        .gives(Kind::RELATIONSHIP)
+        .volatile()
+        .with_null(),
+    Function::new("apoc.meta.cypher.type(x)", "APOC's name of a type, such as `LIST OF STRING`", |a, _| {
+        Ok(type_of(&a[0]))
     })
-    .gives(Kind::RELATIONSHIP)
-    .volatile(),
-    Function::new("apoc.date.convertFormat", (3, 3), convert_format).gives(Kind::STRING),
-    Function::new("apoc.meta.cypher.type", (1, 1), |a, _| Ok(type_of(&a[0]))).gives(Kind::STRING).with_null(),
-    Function::new("apoc.meta.cypher.types", (1, 1), |a, env| {
-        Ok(Value::Map(Arc::new(
-            env.properties(&a[0])?.iter().map(|(key, value)| (Arc::clone(key), type_of(value))).collect(),
-        )))
-    })
-    .gives(Kind::MAP),
+    .gives(Kind::STRING)
+    .with_null(),
+    Function::new(
+        "apoc.meta.cypher.types(map)",
+        "the type of each property; empty for other values",
+        |a, env| {
+            Ok(map(properties(&a[0], env)?
+                .into_iter()
+                .flatten()
+                .map(|(key, value)| (Arc::clone(key), type_of(value)))))
+        },
+    )
+    .gives(Kind::MAP)
+    .with_null(),
     // Volatile, so that it runs for just the rows that reach it.
-    Function::new("apoc.util.validatePredicate", (3, 3), |a, _| validate(a))
-        .gives(Kind::BOOLEAN)
-        .with_null()
-        .volatile(),
-    Function::new("apoc.version", (0, 0), |_, _| Ok(Value::String(KERNEL_VERSION.into())))
-        .gives(Kind::STRING),
+    Function::new(
+        "apoc.util.validatePredicate(p, message, list)",
+        "true, or an error if `p` is true",
+        |a, _| validate(a),
+    )
+    .gives(Kind::BOOLEAN)
+    .with_null()
+    .volatile(),
+    Function::new("apoc.version()", "the version of Neo4j that is followed", |_, _| {
+        Ok(Value::String(KERNEL_VERSION.into()))
+    })
+    .gives(Kind::STRING),
 ];
 
 /// Fails if the first argument is true. Libraries find their own message behind the name of Java's exception.
@@ -93,11 +111,40 @@ pub(crate) fn validate(arguments: &[Value]) -> Result<Value, Error> {
     Err(Error::run(Error::PROCEDURE_FAILED, "", message))
 }
 
-/// An id for an entity that is in no graph.
-fn virtual_id(env: &Environment<'_>) -> [u8; 32] {
-    let mut id = [0; 32];
-    id.as_chunks_mut().0.fill_with(|| env.draw().to_be_bytes());
-    id
+/// `None` for a value that has none.
+fn properties<'v>(value: &'v Value, env: &Environment<'v>) -> Result<Option<&'v Map>, Error> {
+    matches!(value, Value::Node(_) | Value::Relationship(_) | Value::Map(_))
+        .then(|| env.properties(value))
+        .transpose()
+}
+
+/// The entries of a map or entity, or none for null.
+fn entries(value: &Value, env: &Environment<'_>) -> Result<Map, Error> {
+    if *value == Value::Null { Ok(Map::new()) } else { env.properties(value).cloned() }
+}
+
+fn virtual_node(arguments: &[Value], env: &Environment<'_>) -> Result<Value, Error> {
+    let labels = if arguments[0] == Value::Null { Vec::new() } else { label_names(&arguments[0])? };
+    let properties = entries(arguments.get(1).unwrap_or(&Value::Null), env)?;
+    Ok(Value::Node(
+        Node { id: NodeId(env.virtual_id()), labels: labels.into_iter().collect(), properties }.into(),
+    ))
+}
+
+fn virtual_relationship(arguments: &[Value], env: &Environment<'_>) -> Result<Value, Error> {
+    const NAME: &str = "apoc.create.vRelationship";
+    if [0, 1, 3].iter().any(|index| arguments[*index] == Value::Null) {
+        return Ok(Value::Null);
+    }
+    let end = |value: &Value| match value {
+        Value::Node(node) => env.keep_if_virtual(node).map(|()| node.id),
+        other => Err(mismatch(NAME, "nodes", other)),
+    };
+    let (kind, properties) = (text(NAME, &arguments[1])?.into(), entries(&arguments[2], env)?);
+    let (start, end) = (end(&arguments[0])?, end(&arguments[3])?);
+    Ok(Value::Relationship(
+        Relationship { id: RelationshipId(env.virtual_id()), kind, start, end, properties }.into(),
+    ))
 }
 
 fn type_of(value: &Value) -> Value {
@@ -109,42 +156,9 @@ fn type_of(value: &Value) -> Value {
         (None, _) => "LIST".to_owned(),
     };
     let Value::List(items) = value else { return Value::String(name(value).into()) };
+    // APOC looks at ten items.
     let common = items.first().filter(|first| {
-        items.iter().all(|item| std::mem::discriminant(item) == std::mem::discriminant(*first))
+        items.iter().take(10).all(|item| std::mem::discriminant(item) == std::mem::discriminant(*first))
     });
     Value::String(format!("LIST OF {}", common.map_or_else(|| "ANY".to_owned(), name)).into())
-}
-
-/// Reads any ISO 8601 form, and writes one of those that APOC names or a pattern of `format()`.
-fn convert_format(arguments: &[Value], env: &Environment<'_>) -> Result<Value, Error> {
-    let (from, to) =
-        (text("apoc.date.convertFormat", &arguments[1])?, text("apoc.date.convertFormat", &arguments[2])?);
-    let reader = match from {
-        "iso_zoned_date_time" | "iso_offset_date_time" | "iso_date_time" | "iso_instant" => "datetime",
-        "iso_local_date_time" => "localdatetime",
-        "iso_local_date" | "iso_date" | "date" | "basic_date" | "yyyy-MM-dd" => "date",
-        _ => {
-            return Err(Error::argument(format!(
-                "apoc.date.convertFormat() reads only ISO formats, such as iso_zoned_date_time, not {}",
-                excerpt(from)
-            )));
-        }
-    };
-    let mut moment =
-        temporal::call(reader, &arguments[..1], &env.context.now).transpose()?.unwrap_or(Value::Null);
-    let pattern = match to {
-        "iso_zoned_date_time" | "iso_date_time" => None,
-        "iso_offset_date_time" => {
-            if let Value::DateTime(moment) = &mut moment
-                && let Zone::Named(_, offset) = moment.zone
-            {
-                moment.zone = Zone::Offset(offset);
-            }
-            None
-        }
-        "iso_local_date" | "iso_date" | "date" => Some("yyyy-MM-dd"),
-        "basic_date" => Some("yyyyMMdd"),
-        pattern => Some(pattern),
-    };
-    Ok(Value::String(temporal::format(&moment, pattern)?.into()))
 }
