@@ -97,3 +97,39 @@ Feature: APOC's functions for lists, maps, strings and JSON, and its small proce
       | CREATE (n) RETURN apoc.convert.toJson(n) | TypeError     |
       | CALL apoc.path.subgraphNodes(1, {})      | TypeError     |
       | CALL apoc.path.subgraphNodes([], {x: 1}) | ArgumentError |
+
+  Scenario Outline: APOC's own rules for null, ids and options
+    Given having executed:
+      """
+      CREATE (a:Port {k: 1, code: 'osl'})-[:SHIP {cost: 1}]->(b:Port {k: 2, code: 'got'})-[:SHIP {cost: 2}]->(c:Port {k: 3}), (a)-[:SHIP {cost: 9}]->(c)
+      """
+    When executing query:
+      """
+      MATCH (a {k: 1}), (b {k: 2}), (c {k: 3}) <statement> AS v
+      """
+    Then the result should be, in any order:
+      | v        |
+      | <result> |
+
+    Examples:
+      | statement | result |
+      | RETURN [apoc.coll.union(null, [1]), apoc.coll.union([2], null), apoc.coll.subtract([3], null), apoc.coll.intersection([4], null)] | [[1], [2], [3], []] |
+      | RETURN [apoc.coll.contains(null, 1), apoc.coll.contains([null], null), apoc.coll.indexOf(null, 1), apoc.coll.max([3, null, 5])] | [false, false, -1, 5] |
+      | RETURN [apoc.coll.sort(null), apoc.coll.flatten(null), apoc.coll.zip([1], []), apoc.coll.toSet(null)] | [[], [], [], null] |
+      | RETURN [apoc.coll.removeAll([2, 1, 2], [1]), apoc.coll.pairsMin([1, 2, 3])] | [[2, 2], [[1, 2], [2, 3]]] |
+      | RETURN [apoc.map.setKey(null, 'a', 1), apoc.map.fromPairs([['a'], [null, 1], []]), apoc.map.clean({a: 1, b: 2}, [], ['1'])] | [{a: 1}, {a: null}, {b: 2}] |
+      | RETURN apoc.map.removeKey({a: 1, b: {a: 1}, c: [{a: 1, d: 2}]}, 'a', {recursive: true}) | {c: [{d: 2}]} |
+      | RETURN [apoc.any.properties(a, ['k', 'x']), apoc.any.property(1, 'k'), apoc.meta.cypher.types(null), apoc.text.join(['a', null], '-')] | [{k: 1}, null, {}, 'a-null'] |
+      | RETURN [round(apoc.text.jaroWinklerDistance('MARTHA', 'MARHTA'), 3), apoc.text.sorensenDiceSimilarity('night', 'Nacht')] | [0.039, 0.25] |
+      | RETURN [apoc.date.format(86400, 's'), apoc.date.format(1, 'ms', 'HH.SSS', 'Asia/Tokyo')] | ['1970-01-02 00:00:00', '09.001'] |
+      | CALL apoc.create.addLabels([id(a), elementId(b), c], ['Hub']) YIELD node WHERE node:Hub RETURN collect(node.k) | [1, 2, 3] |
+      | MATCH (a)-[r]->(b) CALL apoc.create.setRelProperty(id(r), 'cost', 5) YIELD rel RETURN r.cost | 5 |
+      | SET a.k = 7 WITH * CALL apoc.cypher.run('MATCH (n)-->(m) RETURN n.k AS k, count(m) + $one AS c', {n: a, one: 1}) YIELD value RETURN value | {k: 7, c: 3} |
+      | CALL apoc.path.subgraphNodes(id(a), {whitelistNodes: [c]}) YIELD node RETURN collect(node.k) | [1, 3] |
+      | CALL apoc.path.subgraphNodes(a, {denylistNodes: [c], endNodes: [b, c]}) YIELD node RETURN collect(node.k) | [2] |
+      | CALL apoc.path.subgraphNodes(c, {relationshipFilter: '>', minLevel: 1, optional: true}) YIELD node RETURN node | null |
+      | CALL apoc.refactor.mergeNodes([a, b], {mergeRels: true}) YIELD node MATCH (node)-[r]->(c) RETURN [node.k, r.cost] | [2, [9, 2]] |
+      | CALL apoc.refactor.mergeNodes([a, b], {mergeRels: true, produceSelfRel: false}) YIELD node RETURN COUNT { (node)-->() } | 1 |
+      | CALL apoc.refactor.mergeNodes([a, b], {properties: {`c.*`: 'combine', `.*`: 'discard'}}) YIELD node RETURN properties(node) | {k: 1, code: ['osl', 'got']} |
+      | CALL apoc.meta.subGraph({includeLabels: [], rels: ['RAIL']}) YIELD nodes, relationships RETURN [size(nodes), size(relationships)] | [1, 0] |
+      | CALL db.schema.visualization() YIELD relationships RETURN labels(startNode(relationships[0])) | ['Port'] |

@@ -3,7 +3,25 @@
 use std::{fs, path::Path};
 
 /// Names, or their beginnings with a final `*`.
-const NOT_SIMULATED: [(&[&str], &str); 6] = [
+const NOT_SIMULATED: [(&[&str], &str); 10] = [
+    (
+        &[
+            "gds.graph.node*",
+            "gds.graph.relationship*",
+            "gds.graph.writeRelationship",
+            "gds.graph.project.estimate",
+        ],
+        "they reach a named graph as the simulated calls do, and write by ordinary statements",
+    ),
+    (
+        &["gds.list", "gds.listProgress", "gds.debug.arrow"],
+        "they describe the program, or reword SHOW TRANSACTIONS",
+    ),
+    (&["apoc.load.json", "apoc.import.json"], "a simulated node reads no files"),
+    (
+        &["apoc.cypher.run", "apoc.periodic.iterate", "db.index.vector.createNodeIndex"],
+        "they run ordinary statements, and commit as CALL { } IN TRANSACTIONS and CREATE INDEX do",
+    ),
     (
         &["apoc.create.*", "apoc.merge.*", "apoc.refactor.*", "apoc.path.*", "db.create.*", "db.findNodes"],
         "the query engine runs them through the graph's ordinary reads and writes, which the workloads generate",

@@ -107,6 +107,11 @@ impl Error {
         Self::run(Self::ARGUMENT, "InvalidArgumentValue", message)
     }
 
+    /// Whether an operator or a function has refused a value.
+    pub(crate) fn is_of_value(&self) -> bool {
+        matches!(self.code, Self::TYPE | Self::ARGUMENT | Self::ARITHMETIC)
+    }
+
     /// Counts lines and columns, and tells them in the message.
     pub(crate) fn locate(mut self, text: &str) -> Self {
         let Some(position) = &mut self.position else { return self };

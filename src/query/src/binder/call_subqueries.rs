@@ -97,6 +97,7 @@ impl Binder<'_> {
             imports,
             exports: Vec::new(),
             consumer: plan::Consumer::Graph,
+            follows_batches: false,
             on_error: batches.on_error,
             status,
         }));

@@ -103,7 +103,11 @@ impl Binder<'_> {
 
     fn with(&mut self, projection: &Projection, at: usize) -> Result<(), Error> {
         let is_named = |item: &ast::ProjectionItem| {
-            item.has_alias || matches!(item.expression.kind, ExpressionKind::Variable(_))
+            item.has_alias
+                || matches!(
+                    item.expression.kind,
+                    ExpressionKind::Variable(_) | ExpressionKind::MapProjection { .. }
+                )
         };
         if let Some(item) = projection.items.iter().find(|item| !is_named(item)) {
             let message = "What WITH passes on needs a name: add AS";

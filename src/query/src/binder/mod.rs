@@ -17,6 +17,7 @@ mod load_csv;
 mod merge;
 mod numeric_ids;
 mod operators;
+mod path_search;
 mod paths;
 mod patterns;
 mod privilege;
@@ -43,7 +44,7 @@ use super::{
     error::Error,
     notification::Findings,
     parser::ast::{Body, Expression, Query, Statement},
-    plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots},
+    plan::{Benefit, Expr, Names, Operator, Plan, Slot, keep_row_order, live_slots, order_pages},
     procedures::Procedures,
     schema_command::SchemaCommand,
 };
@@ -128,13 +129,17 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
             }
             let (width, levels) = (budget.width_max.get(), statement.levels + depth * SUBQUERY_LEVELS);
             check_batches(&binder.plan, query.at)?;
-            if let Some(place) =
-                binder.plan.iter().position(|operator| matches!(operator, Operator::Batches(_)))
-                && let [Operator::Batches(batches), rest @ ..] = &mut binder.plan[place..]
-            {
+            for place in 0..binder.plan.len() {
+                let (before, [Operator::Batches(batches), rest @ ..]) = binder.plan.split_at_mut(place)
+                else {
+                    continue;
+                };
+                batches.follows_batches =
+                    before.iter().any(|operator| matches!(operator, Operator::Batches(_)));
                 batches.exports.extend(live_slots(rest, width, columns.len()));
                 batches.consumer = super::plan::Consumer::of(rest);
             }
+            order_pages(&mut binder.plan, width, columns.len());
             keep_row_order(&mut binder.plan);
             // A call without parentheses takes its arguments from parameters that the statement does not name.
             if let Some(Operator::Procedure { arguments, .. }) = binder.plan.first() {
@@ -229,9 +234,9 @@ fn check_batches(plan: &Plan, at: usize) -> Result<(), Error> {
         ));
     }
     let is_not_alone =
-        plan.iter().any(is_batches) && plan.iter().filter(|operator| operator.writes()).count() > 1;
+        plan.iter().any(is_batches) && plan.iter().any(|operator| operator.writes() && !is_batches(operator));
     if is_not_alone || plan.iter().any(holds_batches) {
-        let message = "CALL { } IN TRANSACTIONS is the only clause of its statement that writes, and in no subquery or UNION";
+        let message = "CALL { } IN TRANSACTIONS is the only kind of clause in its statement that writes, and in no subquery or UNION";
         return Err(Error::syntax("InvalidClauseComposition", at, message));
     }
     Ok(())

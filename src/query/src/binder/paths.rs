@@ -17,7 +17,7 @@ use crate::{
         Arithmetic, Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier, Selector,
         Shortest,
     },
-    plan::{Expr, Names, Operator, PatternPath, RowOrder, Segment, Slot, SortKey},
+    plan::{Expr, Names, Operator, PatternPath, Repetition, RowOrder, Segment, Slot, SortKey},
 };
 
 impl Binder<'_> {
@@ -30,18 +30,41 @@ impl Binder<'_> {
             .iter()
             .flat_map(|pattern| &pattern.condition)
             .for_each(|condition| conjuncts(condition, &mut conditions));
-        let mut distinct = Vec::new();
+        let (mut distinct, mut shortest) = (Vec::new(), Vec::new());
+        let all = Vec::from_iter(patterns.iter().flat_map(all_variables));
         for pattern in patterns {
+            if pattern.shortest.is_some() {
+                let mut pattern = Pattern { condition: None, ..pattern.clone() };
+                let [first, last, path] = self.name_ends(&mut pattern, "shortest");
+                self.find_end(&mut pattern.start, &first, &mut conditions)?;
+                pattern
+                    .steps
+                    .last_mut()
+                    .map(|(_, end)| self.find_end(end, &last, &mut conditions))
+                    .transpose()?;
+                shortest.push((pattern, path));
+                continue;
+            }
             let (mut start, mut end, mut routes) = (None, None, Vec::new());
             let (mut first, mut rest) = (&pattern.start, &pattern.steps[..]);
             loop {
                 let (steps, later) =
                     rest.split_at(rest.iter().take_while(|(step, _)| step.repeated.is_none()).count());
-                let piece = Pattern {
+                let mut piece = Pattern {
                     is_repeatable: pattern.is_repeatable,
-                    shortest: pattern.shortest,
                     ..Pattern::new(first.clone(), steps.to_vec())
                 };
+                let inline = first.condition.iter().chain(
+                    steps.iter().flat_map(|(step, node)| step.condition.iter().chain(&node.condition)),
+                );
+                if inline.clone().next().is_some() && self.reads_later(&piece, &all) {
+                    inline.for_each(|condition| conjuncts(condition, &mut conditions));
+                    piece.start.condition = None;
+                    piece
+                        .steps
+                        .iter_mut()
+                        .for_each(|(step, node)| (step.condition, node.condition) = (None, None));
+                }
                 let [left, right, route] = self.find_piece(piece, end, &mut conditions)?;
                 start.get_or_insert(left);
                 routes.extend((!steps.is_empty()).then_some(route));
@@ -66,12 +89,48 @@ impl Binder<'_> {
                 }));
             }
         }
-        conditions.into_iter().try_for_each(|condition| self.filter(condition))
+        if shortest.is_empty() {
+            return conditions.into_iter().try_for_each(|condition| self.filter(condition));
+        }
+        self.find_shortest_last(shortest, conditions, &distinct)
+    }
+
+    /// A shortest path meets the remaining conditions, and shares no relationship with the `others`.
+    fn find_shortest_last(
+        &mut self,
+        shortest: Vec<(Pattern, Name)>,
+        conditions: Vec<&Expression>,
+        others: &[Slot],
+    ) -> Result<(), Error> {
+        let (patterns, paths): (Vec<_>, Vec<_>) = shortest.into_iter().unzip();
+        self.find_plain(&patterns, conditions, NewNames::Allowed)?;
+        self.budget.spend(paths.len() * others.len() * super::budget::EXPRESSION_UNITS);
+        for path in paths {
+            self.check_budget(path.at)?;
+            let tests = Vec::from_iter(
+                others.iter().map(|other| self.disjoint(self.scope.names[&path.text].slot, *other)),
+            );
+            if let Some(Operator::Match(pattern)) = self.plan.last_mut() {
+                pattern.conditions.extend(tests);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a piece's conditions may read one of its clause's variables that is not bound yet, also in a subquery.
+    fn reads_later(&self, piece: &Pattern, all: &[Name]) -> bool {
+        let (mut trial, own) = (self.inner(self.scope.inner()), variables(piece));
+        self.budget.spend(all.len() * super::budget::VARIABLE_UNITS);
+        trial
+            .scope
+            .hidden
+            .extend(all.iter().filter(|name| !own.contains(name)).map(|name| Arc::clone(&name.text)));
+        trial.find_plain(std::slice::from_ref(piece), Vec::new(), NewNames::Allowed).is_err()
     }
 
     /// Finds a piece without quantified parts, with the conditions that can be checked by then. It begins at the node in a slot, if one
     /// is given. Returns the slots of its first node, its last node and its path.
-    fn find_piece(
+    pub(super) fn find_piece(
         &mut self,
         mut piece: Pattern,
         start: Option<Slot>,
@@ -99,7 +158,7 @@ impl Binder<'_> {
     }
 
     /// Gives a pattern's first node, its last node and its path a name, where they lack one.
-    fn name_ends(&self, pattern: &mut Pattern, part: &str) -> [Name; 3] {
+    pub(super) fn name_ends(&self, pattern: &mut Pattern, part: &str) -> [Name; 3] {
         let (width, at) = (self.scope.width, pattern.at);
         let generated = |role: &str| Name::generated(&format!("{part}_{role}{width}_"), at);
         let name =
@@ -152,12 +211,17 @@ impl Binder<'_> {
         }
         inner.check_budget(body.at)?;
         inner.project(0, items, &[]);
+        let hop = if let [(only, _)] = &body.steps[..] {
+            only.length.is_none().then_some(only.direction)
+        } else {
+            None
+        };
         let (columns, names) = ([vec![end, route], lists].concat(), inner.first_names);
         self.plan.push(Operator::Call {
             plan: inner.plan,
             columns,
             writes: false,
-            repetition: Some(length),
+            repetition: Some(Repetition { length, hop, is_reachability: false }),
             order: RowOrder::Any,
             names,
         });
@@ -201,35 +265,16 @@ impl Binder<'_> {
         let mut pattern = written.clone();
         let is_one_hop =
             matches!(&pattern.steps[..], [(step, _)] if step.repeated.is_none() && step.length.is_some());
-        // A search for each pair of ends pays where they are few, or where there is no end to the paths.
-        let is_anchored = |node: &NodePattern| {
-            let is_restricted = |name: &Name| {
-                let is_own = |part: &Expression| *part == name.variable();
-                self.scope.names.contains_key(&name.text)
-                    || early.iter().any(|condition| condition.any(&is_own))
-            };
-            node.properties.is_some() || node.condition.is_some() || node.variable.iter().any(is_restricted)
-        };
-        let is_unbounded =
-            pattern.steps.iter().any(|(step, _)| step.length.is_some_and(|length| length.max.is_none()));
-        if is_one_hop
-            && (selector.count == 1
-                || is_unbounded
-                || is_anchored(&pattern.start) && is_anchored(pattern.end()))
-        {
-            pattern.shortest = Some(match selector {
-                Selector { count: 1, is_grouped: false } => Shortest::One,
-                Selector { count: 1, is_grouped: true } => Shortest::All,
-                _ => Shortest::Several(selector),
-            });
+        if is_one_hop && selector.count == 1 {
+            pattern.shortest = Some(if selector.is_grouped { Shortest::All } else { Shortest::One });
             self.find_plain(&[pattern], early, NewNames::Allowed)?;
-        } else {
+        } else if !self.try_path_search(&pattern, selector, &early) {
             self.select_from_all(pattern, selector, early)?;
         }
         conditions.into_iter().try_for_each(|condition| self.filter(condition))
     }
 
-    /// Finds all paths, and keeps the shortest ones between each two nodes.
+    /// Finds all paths, and keeps the shortest ones between each two nodes. For patterns whose parts depend on each other.
     fn select_from_all(
         &mut self,
         mut pattern: Pattern,
@@ -310,12 +355,18 @@ fn call(name: &str, argument: Slot) -> Expr {
 }
 
 /// The variables of a pattern's nodes and relationships, each once.
-fn variables(pattern: &Pattern) -> Vec<Name> {
+pub(super) fn variables(pattern: &Pattern) -> Vec<Name> {
     let steps = pattern.steps.iter().flat_map(|(step, node)| step.variable.iter().chain(&node.variable));
     let mut names = Vec::from_iter(pattern.start.variable.iter().chain(steps).cloned());
     names.sort_by(|a, b| a.text.cmp(&b.text));
     names.dedup();
     names
+}
+
+/// The same with those of its quantified parts, and its path.
+pub(super) fn all_variables(pattern: &Pattern) -> Vec<Name> {
+    let bodies = pattern.steps.iter().filter_map(|(step, _)| step.repeated.as_deref());
+    bodies.chain([pattern]).flat_map(variables).chain(pattern.variable.clone()).collect()
 }
 
 /// Whether a condition is sure to read no other variables than some.

@@ -64,6 +64,13 @@ impl Binder<'_> {
                 Err(Error::syntax("UnexpectedSyntax", pattern.at, message))
             }
             Some(pattern) => self.find_selected(pattern, conditions),
+            None if let [only] = patterns
+                && names == NewNames::Allowed
+                && self.needs_search(only, &conditions)
+                && self.try_path_search(only, ast::Selector::ALL, &conditions) =>
+            {
+                Ok(())
+            }
             None if patterns.iter().any(ast::Pattern::is_quantified) => {
                 self.find_quantified(patterns, conditions)
             }

@@ -12,8 +12,8 @@ use super::{
     super::{
         error::Error,
         eval::Kind,
-        parser::ast::{Arithmetic, Comparison, Expression, ExpressionKind, Name, Projection, SortItem},
-        plan::{Expr, Names, Operator, SortKey, limit_search},
+        parser::ast::{Expression, ExpressionKind, MapItem, Name, Projection, SortItem},
+        plan::{Expr, Names, Operator, SortKey, limit_search, saturating_sum},
         value::Value,
     },
     Binder, Type,
@@ -28,6 +28,8 @@ use super::{
 struct Item<'p> {
     name: Arc<str>,
     expression: Option<&'p Expression>,
+    /// Whether `ORDER BY` means the column by its name. In `RETURN n {.name} ORDER BY n.age` it means the node.
+    shadows: bool,
 }
 
 impl Binder<'_> {
@@ -79,14 +81,26 @@ impl Binder<'_> {
                 self.scope.names.keys().filter(|name| {
                     !self.scope.outer.contains_key(*name) && !name.starts_with(Name::GENERATED)
                 });
-            items.extend(names.map(|name| Item { name: Arc::clone(name), expression: None }));
+            items.extend(names.map(|name| Item { name: Arc::clone(name), expression: None, shadows: true }));
         }
-        items.extend(
-            projection
-                .items
-                .iter()
-                .map(|item| Item { name: Arc::clone(&item.name), expression: Some(&item.expression) }),
-        );
+        items.extend(projection.items.iter().map(|item| Item {
+            name: Arc::clone(&item.name),
+            expression: Some(&item.expression),
+            shadows: true,
+        }));
+        // A map projection is named after its variable, unless another column is.
+        let mut names = BTreeSet::from_iter(items.iter().map(|item| Arc::clone(&item.name)));
+        let first = items.len() - projection.items.len();
+        for (item, written) in items[first..].iter_mut().zip(&projection.items) {
+            if let (ExpressionKind::MapProjection { variable, items }, false) =
+                (&written.expression.kind, written.has_alias)
+                && names.insert(Arc::clone(&variable.text))
+            {
+                item.name = Arc::clone(&variable.text);
+                item.shadows =
+                    projection.condition.is_some() || sorts_by_new_entry(projection, variable, items);
+            }
+        }
         let mut taken = BTreeSet::new();
         for item in &items {
             if !taken.insert(&item.name) {
@@ -125,7 +139,7 @@ impl Binder<'_> {
         if !added.is_empty() {
             self.plan.push(Operator::Extend(added));
         }
-        for (item, value) in items.iter().zip(&values) {
+        for (item, value) in items.iter().zip(&values).filter(|(item, _)| item.shadows) {
             self.scope.names.insert(Arc::clone(&item.name), value.clone());
         }
         self.tail(projection, None)?;
@@ -294,6 +308,15 @@ impl Binder<'_> {
     }
 }
 
+/// Whether a sort key reads an entry that a map projection adds to its variable.
+fn sorts_by_new_entry(projection: &Projection, variable: &Name, items: &[MapItem]) -> bool {
+    let is_new = |key: &Arc<str>| {
+        items.iter().any(|item| matches!(item, MapItem::Entry(own, _) | MapItem::Variable(Name { text: own, .. }) if own == key))
+    };
+    let reads_new = |part: &Expression| matches!(&part.kind, ExpressionKind::Property(owner, key) if **owner == variable.variable() && is_new(key));
+    projection.order.iter().any(|key| key.expression.any(&reads_new))
+}
+
 fn contains_aggregate(expression: &Expression) -> bool {
     expression.any(&is_aggregate)
 }
@@ -302,15 +325,4 @@ fn count_aggregates(expression: &Expression) -> usize {
     let mut count = usize::from(is_aggregate(expression));
     expression.kind.each_child(&mut |child| count += count_aggregates(child));
     count
-}
-
-/// SKIP and LIMIT together. Programs give the largest integer for no limit.
-fn saturating_sum(skip: &Expr, limit: &Expr) -> Expr {
-    let half = Expr::Constant(Value::Integer(i64::MAX / 2));
-    let is_huge =
-        |count: &Expr| Expr::Comparison(count.clone().into(), vec![(Comparison::Greater, half.clone())]);
-    let branches =
-        vec![(Expr::Or(vec![is_huge(skip), is_huge(limit)]), Expr::Constant(Value::Integer(i64::MAX)))];
-    let sum = Expr::Arithmetic(skip.clone().into(), vec![(Arithmetic::Add, limit.clone())]);
-    Expr::Case { subject: None, branches, other: Some(sum.into()) }
 }

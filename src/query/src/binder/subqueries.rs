@@ -113,10 +113,7 @@ impl Binder<'_> {
     /// The list of a value for each item of a list, where the value needs operators. They find the item in `item`.
     pub(super) fn each_item(&mut self, item: Slot, list: Expr, (mut plan, value): Operand) -> Expr {
         let list = self.store(list);
-        // UNWIND would take a value that is no list for a list of one.
-        let checked =
-            Expr::Comprehension { slot: item, list: list.clone().into(), condition: None, map: None };
-        plan.insert(0, Operator::Unwind { list: checked, slot: item });
+        plan.insert(0, Operator::Unwind { list: list.clone(), slot: item });
         let slot = self.scope.slot();
         self.plan.push(Operator::Rollup {
             plan,

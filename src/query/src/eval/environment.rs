@@ -31,6 +31,7 @@ pub(crate) struct Environment<'a> {
 pub(crate) struct Memo {
     pub(super) loops: super::bounds::Loops,
     pub(super) lists: super::membership::ListIndexes,
+    pub(crate) has_failed_speculation: Cell<bool>,
     draws: Cell<u64>,
     /// The virtual endpoints of virtual relationships.
     virtual_nodes: RefCell<BTreeMap<NodeId, Arc<Node>>>,

@@ -46,6 +46,19 @@ impl Items {
         }
     }
 
+    /// The items that a comprehension goes through. A single value counts as a list of one.
+    pub(crate) fn coerced(
+        list: &Expr,
+        row: &mut Values,
+        env: &Environment<'_>,
+    ) -> Result<Option<Self>, Error> {
+        Ok(match Self::try_of(list, row, env)? {
+            Ok(items) => Some(items),
+            Err(Value::Null) => None,
+            Err(single) => Some(Self::List { items: vec![single].into(), next: 0 }),
+        })
+    }
+
     /// The items of `range()` with these arguments.
     pub(super) fn range(arguments: &[Value]) -> Result<Self, Error> {
         let mut numbers = [0, 0, 1];

@@ -95,7 +95,7 @@ pub(super) fn comprehension(
     row: &mut Values,
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
-    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let Some(items) = Items::coerced(list, row, env)? else { return Ok(Value::Null) };
     let _loop = env.memo.loops.enter(items.left(), env.meter)?;
     let capacity = if condition.is_none() { items.left() } else { 0 };
     let mut results = ListBuilder::new(capacity, "A list comprehension", env.meter)?;
@@ -117,7 +117,7 @@ pub(super) fn quantifier(
     row: &mut Values,
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
-    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let Some(items) = Items::coerced(list, row, env)? else { return Ok(Value::Null) };
     let _loop = env.memo.loops.enter(items.left(), env.meter)?;
     let (mut hits, mut is_known) = (0, true);
     for item in items {
@@ -155,7 +155,7 @@ pub(super) fn reduce(
     env: &Environment<'_>,
 ) -> Result<Value, Error> {
     let mut result = evaluate(start, row, env)?;
-    let Some(items) = Items::of(list, row, env)? else { return Ok(Value::Null) };
+    let Some(items) = Items::coerced(list, row, env)? else { return Ok(Value::Null) };
     let _loop = env.memo.loops.enter(items.left(), env.meter)?;
     for item in items {
         let is_list = matches!(result, Value::List(_));

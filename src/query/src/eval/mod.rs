@@ -82,6 +82,9 @@ pub(crate) fn evaluate(expr: &Expr, row: &mut Values, env: &Environment<'_>) -> 
         }
         Expr::Negate(inner) => arithmetic::negate(evaluate(inner, row, env)?, env.meter),
         Expr::Plus(inner) => arithmetic::plus(evaluate(inner, row, env)?),
+        Expr::Speculative(inner, fallback) => speculate(inner, *fallback, row, env),
+        Expr::Recheck(inner) if env.memo.has_failed_speculation.get() => evaluate(inner, row, env),
+        Expr::Recheck(_) => Ok(Value::Boolean(true)),
         Expr::List(items) => lists::literal(items, row, env),
         Expr::IsNode(slot) => is_node(row.get(*slot).unwrap_or(&Value::Null), env),
         Expr::Map(entries) => map(entries, row, env),
@@ -147,6 +150,22 @@ pub(crate) fn truth_of(value: &Value) -> Result<Option<bool>, Error> {
         Value::Boolean(is_true) => Ok(Some(*is_true)),
         Value::Null => Ok(None),
         other => Err(Error::type_mismatch(format!("A condition is true or false, not {}", kind_name(other)))),
+    }
+}
+
+fn speculate(
+    inner: &Expr,
+    fallback: Option<bool>,
+    row: &mut Values,
+    env: &Environment<'_>,
+) -> Result<Value, Error> {
+    match if fallback.is_some() { truth(inner, row, env).map(truth_value) } else { evaluate(inner, row, env) }
+    {
+        Err(error) if error.is_of_value() => {
+            env.memo.has_failed_speculation.set(true);
+            Ok(truth_value(fallback))
+        }
+        outcome => outcome,
     }
 }
 

@@ -58,7 +58,9 @@ impl Stage {
             state.input.push_back(row);
         }
         let is_last = self.inbox.is_complete;
-        if !is_last && (state.input.len() < size || !session.graph.keeps_input_snapshot()) {
+        if !is_last
+            && (state.input.len() < size || batches.follows_batches || !session.graph.keeps_input_snapshot())
+        {
             self.state = State::Batches(state);
             return Ok(Output::Hungry);
         }

@@ -23,7 +23,6 @@ mod gather;
 mod groups;
 mod in_transactions;
 mod inbox;
-mod k_shortest;
 mod keys;
 mod load_csv;
 mod memory;
@@ -31,8 +30,10 @@ mod merge;
 mod nested;
 mod numeric_ids;
 mod ordering;
+mod path_search;
 mod pipeline;
 mod procedure;
+mod product_graph;
 mod projected;
 mod repeat;
 mod rows;
@@ -159,7 +160,8 @@ enum State {
     Batches(Box<in_transactions::Batching>),
     Inner(apply::Inner),
     /// For each iteration of a quantified path pattern, the rows that it extends.
-    Repeat(Vec<repeat::Iteration>),
+    Repeat(Vec<repeat::Iteration>, repeat::Visited),
+    PathSearch(Box<path_search::Searching>),
     /// Rows that are ready, and where they are all that comes.
     Ready(VecDeque<Row>),
 }
@@ -265,6 +267,7 @@ impl Stage {
             Operator::Expand(expand) => self.expand(expand, session).await,
             Operator::ExpandMany { expand, length } => self.expand_many(expand, *length, session).await,
             Operator::ShortestPath(sought) => Box::pin(self.shortest_path(sought, session)).await,
+            Operator::PathSearch(search) => Box::pin(self.search_paths(search, session)).await,
             Operator::Endpoints(expand) => self.endpoints(expand, session).await,
             Operator::FindEndpoint { relationship, slot, is_start } => {
                 self.find_endpoint(relationship, *slot, *is_start, session).await
@@ -279,8 +282,8 @@ impl Stage {
                 self.apply(plan, Join::Outer(slots), *order, session).await
             }
             Operator::Ordered { plan, order } => self.apply(plan, Join::Inner, *order, session).await,
-            Operator::Call { plan, columns, repetition: Some(length), order, .. } => {
-                Box::pin(self.repeat(plan, columns, *length, *order, session)).await
+            Operator::Call { plan, columns, repetition: Some(repetition), order, .. } => {
+                Box::pin(self.repeat(plan, columns, *repetition, *order, session)).await
             }
             Operator::Call { plan, columns, writes: false, order, .. } => {
                 self.apply(plan, Join::Columns(columns), *order, session).await
@@ -339,6 +342,7 @@ impl Stage {
                 | State::Search(_)
                 | State::GraphCall(_)
                 | State::Answer(..)
+                | State::PathSearch(_)
                 | State::Inner(_)
         )
     }

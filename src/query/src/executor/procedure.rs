@@ -101,7 +101,8 @@ impl Stage {
             return Ok(Output::NOTHING_YET);
         };
         let source = source.get_mut().expect("nothing locks it");
-if !self.satisfied.has(row) && let Some(answers) = source.next(session).await?
+        if !self.satisfied.has(row)
+            && let Some(answers) = source.next(session).await?
         {
             return Ok(Output::Rows(
                 answers.iter().map(|answer| joined(row, answer, call.yielded)).collect(),

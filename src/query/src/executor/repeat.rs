@@ -6,14 +6,18 @@ use super::{
     memory::rows_bytes,
 };
 use crate::{
-    Error,
-    parser::ast::Length,
-    plan::{Plan, RowOrder, Slot},
+    Direction, Error, NodeId, RelationshipId, Value,
+    plan::{Plan, Repetition, RowOrder, Slot},
 };
 
 const NAME: &str = "A quantified path pattern";
 /// Rows of one iteration.
 const WIDTH: usize = 128;
+
+/// The lowest depth at which a search for reachability has met each node. Without a direction that is kept for each first
+/// relationship, by which a path cannot return to its start.
+pub(super) type Visited = kotoba_base::hashed::HashMap<(NodeId, Option<RelationshipId>), u64>;
+const VISIT_BYTES: usize = 192;
 
 #[derive(Debug)]
 pub(super) struct Iteration {
@@ -28,14 +32,14 @@ impl Stage {
         &mut self,
         plan: &Plan,
         columns: &[Slot],
-        length: Length,
+        Repetition { length, hop, is_reachability }: Repetition,
         order: RowOrder,
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        if !matches!(self.state, State::Repeat(_)) {
-            self.state = State::Repeat(Vec::new());
+        if !matches!(self.state, State::Repeat(..)) {
+            self.state = State::Repeat(Vec::new(), Visited::default());
         }
-        let State::Repeat(iterations) = &mut self.state else { return Ok(Output::Finished) };
+        let State::Repeat(iterations, visited) = &mut self.state else { return Ok(Output::Finished) };
         let mut rows = if let Some(last) = iterations.last_mut() {
             if last.inner.is_none() && !last.waiting.is_empty() {
                 let rows = last.waiting.split_off(last.waiting.len().saturating_sub(bound!(WIDTH, 2)));
@@ -53,12 +57,30 @@ impl Stage {
             inner.restore_origins(&mut found);
             found
         } else {
-            let batch = if order == RowOrder::Any { session.run.batch } else { 1 };
+            self.held.release_bytes(std::mem::take(visited).len() * VISIT_BYTES, &session.run.meter);
+            let batch = if order == RowOrder::Any && !is_reachability { session.run.batch } else { 1 };
             let Some(rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
             rows
         };
         rows.retain(|row| !self.satisfied.has(row));
         let (done, meter) = (iterations.len() as u64, &session.run.meter);
+        if is_reachability && done > 0 {
+            let before = visited.len();
+            rows.retain(|row| {
+                let (Value::Node(end), Value::Path(path)) =
+                    (&row.values[columns[0]], &row.values[columns[1]])
+                else {
+                    return true;
+                };
+                let first =
+                    path.relationships.first().filter(|_| hop == Some(Direction::Both)).map(|first| first.id);
+                // Only under an upper bound does a shorter path get further.
+                let (depth, lowest) =
+                    (length.max.map_or(0, |_| done), visited.entry((end.id, first)).or_insert(u64::MAX));
+                std::mem::replace(lowest, depth.min(*lowest)) > depth
+            });
+            self.held.add((visited.len() - before) * VISIT_BYTES, NAME, meter)?;
+        }
         if length.max.is_none_or(|max| done < max) && !rows.is_empty() {
             // Each row has its path so far.
             let bytes = rows_bytes(&rows, meter) + rows.len() * iterations.len() * 2 * size_of::<usize>();

@@ -71,12 +71,7 @@ impl Stage {
     ) -> Result<Output, Error> {
         let ShortestPath { expand, length, .. } = sought;
         // Any of the shortest may be the one that passes the filter.
-        let kind = match sought.kind {
-            // This search only tells whether there is a path.
-            Shortest::Several(_) => Shortest::One,
-            kind if sought.path_filter.is_empty() => kind,
-            _ => Shortest::All,
-        };
+        let kind = if sought.path_filter.is_empty() { sought.kind } else { Shortest::All };
         let Some(rows) = self.inbox.take_many(SEARCHES.min(session.run.batch)) else {
             return Ok(self.inbox.wait());
         };
@@ -97,10 +92,6 @@ impl Stage {
         }
         let mut found = Vec::new();
         for search in searches.iter().filter(|search| !search.met.is_empty()) {
-            if let Shortest::Several(selector) = sought.kind {
-                self.k_shortest(sought, selector, search.row.clone(), &mut found, session).await?;
-                continue;
-            }
             let before = found.len();
             if search.sides.iter().map(|side| side.depth).sum::<u64>() >= length.min {
                 self.offer(sought, &search.row, &mut search.paths(), &mut found, session).await?;

@@ -94,7 +94,9 @@ impl Stage {
         let Some(mut rows) = self.inbox.take_many(session.run.batch) else { return Ok(self.inbox.wait()) };
         let mut open = Vec::new();
         for (place, row) in rows.iter_mut().enumerate() {
-            open.extend(Items::of(list, &mut row.values, &session.run.env())?.map(|items| (place, items)));
+            open.extend(
+                Items::coerced(list, &mut row.values, &session.run.env())?.map(|items| (place, items)),
+            );
         }
         while !open.is_empty() {
             open.retain_mut(|(place, items)| {

@@ -100,6 +100,11 @@ impl<'a> Evaluator<'a> {
             Expr::Comparison(left, rest) if let [(comparison, right)] = &rest[..] => {
                 self.compare(*comparison, left, right)?
             }
+            Expr::Speculative(inner, Some(_)) => match self.truths(inner) {
+                Err(Halt::Error(error)) if error.is_of_value() => return Ok(None),
+                truths => truths?,
+            },
+            Expr::Recheck(_) if !env.memo.has_failed_speculation.get() => rows.map(|_| Some(true)).collect(),
             Expr::And(items) => self.connective(items, false)?,
             Expr::Or(items) => self.connective(items, true)?,
             Expr::Not(inner) => {

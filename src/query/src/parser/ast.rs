@@ -281,12 +281,14 @@ pub(crate) struct Selector {
     pub(crate) is_grouped: bool,
 }
 
+impl Selector {
+    pub(crate) const ALL: Self = Self { count: i64::MAX, is_grouped: false };
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortest {
     One,
     All,
-    /// `SHORTEST k` or `SHORTEST k GROUPS`, with k above 1.
-    Several(Selector),
 }
 
 #[derive(Clone, Debug, Default)]

@@ -74,6 +74,9 @@ impl Cursor<'_> {
             () if self.eat_word("PROFILE") => Mode::Profile,
             () => Mode::Run,
         };
+        if mode != Mode::Run && self.eat_word("CYPHER") {
+            self.options()?;
+        }
         self.eat_word("USE").then(|| self.used_database()).transpose()?;
         let mut as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
         let body = match self.schema_command()? {
@@ -83,6 +86,7 @@ impl Cursor<'_> {
             None if self.is_command() => Body::Query(self.commands()?),
             None => Body::Query(self.query()?),
         };
+        let has_ended = self.is(";");
         while self.eat(";") {}
         if *self.peek() == Token::End {
             Ok(Statement {
@@ -94,6 +98,12 @@ impl Cursor<'_> {
                 parameters: self.parameters(),
                 properties: self.property_names(),
             })
+        } else if has_ended {
+            Err(Error::syntax(
+                "UnexpectedSyntax",
+                self.offset(),
+                "Expected exactly one statement per query: send each statement by itself",
+            ))
         } else {
             Err(self.unexpected("a clause"))
         }

@@ -169,6 +169,16 @@ impl<'a> Lexer<'a> {
                 self.at += symbol.len();
                 Ok(Token::Symbol(symbol))
             }
+            // Word processors put other dashes into patterns.
+            None if matches!(
+                first,
+                '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{fe58}' | '\u{fe63}' | '\u{ff0d}'
+            ) && self.text[..self.at].trim_end().ends_with([')', ']', '<', '-', first])
+                && self.rest()[first.len_utf8()..].trim_start().starts_with(['(', '[', '>', '-', first]) =>
+            {
+                self.at += first.len_utf8();
+                Ok(Token::Symbol("-"))
+            }
             None if first.is_ascii() => {
                 Err(Error::syntax("UnexpectedSyntax", self.at, format!("Unexpected character {first:?}")))
             }

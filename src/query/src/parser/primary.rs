@@ -159,6 +159,11 @@ impl Cursor<'_> {
             return self.node(at, call);
         }
         let is_distinct = self.eat_word("DISTINCT");
+        // `all` may also be a variable, or begin a quantifier.
+        let operators = ["AND", "OR", "XOR", "IN", "IS", "STARTS", "ENDS", "CONTAINS"];
+        if !is_distinct && !matches!(self.peek_at(1), Token::Symbol(_)) && !self.is_any_at(1, &operators) {
+            self.eat_word("ALL");
+        }
         let arguments =
             if self.is(")") { Vec::new() } else { self.unbarred(|cursor| cursor.list(Self::expression))? };
         self.expect(")")?;

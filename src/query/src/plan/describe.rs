@@ -6,7 +6,7 @@ use super::{
     super::{
         eval::Aggregate,
         graph::Direction,
-        parser::ast::{Length, Shortest},
+        parser::ast::{Length, Selector, Shortest},
         value::Value,
     },
     Access, Creation, Expand, Expr, Names, NewLabels, Operator, Plan, Rollup, RowOrder, SetItem, Slot,
@@ -127,6 +127,7 @@ impl Describer {
                     | Operator::Call { names, .. }
                     | Operator::Perform { names, .. } => Some(names),
                     Operator::Union(parts) => Some(&parts[part].1),
+                    Operator::PathSearch(search) => search.parts.get(part).map(|part| &part.names),
                     _ => None,
                 };
                 last = self.inner(names).plan(plan, depth + 1, found);
@@ -192,6 +193,7 @@ impl Describer {
             Operator::LoadCsv(load) => vec![load.slot],
             Operator::Extend(values) => values.iter().map(|(slot, _)| *slot).collect(),
             Operator::Call { columns, .. } => columns.clone(),
+            Operator::PathSearch(search) => search.outputs().collect(),
             Operator::Procedure { columns, .. } => columns.iter().map(|(_, slot)| *slot).collect(),
             Operator::Create(creations) => creations.iter().map(Creation::slot).collect(),
             _ => Vec::new(),
@@ -257,7 +259,6 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
             match search.kind {
                 Shortest::One => "ShortestPath",
                 Shortest::All => "AllShortestPaths",
-                Shortest::Several(_) => "KShortestPaths",
             },
             hop(print, &search.expand, Some(search.length)),
         ),
@@ -293,9 +294,15 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
         Operator::Skip(count) => ("Skip", print.expr(count)),
         Operator::Limit { count, .. } => ("Limit", print.expr(count)),
         Operator::Optional { order, .. } => ("Optional", ordered(*order)),
-        Operator::Call { repetition: Some(Length { min, max }), .. } => {
-            ("Repeat", format!("{{{min},{}}}", max.map(|max| max.to_string()).unwrap_or_default()))
-        }
+        Operator::PathSearch(search) => match search.selector {
+            Selector::ALL => ("PathSearch", "ALL".to_owned()),
+            Selector { count, is_grouped } => {
+                ("PathSearch", format!("SHORTEST {count}{}", if is_grouped { " GROUPS" } else { "" }))
+            }
+        },
+        Operator::Call {
+            repetition: Some(super::Repetition { length: Length { min, max }, .. }), ..
+        } => ("Repeat", format!("{{{min},{}}}", max.map(|max| max.to_string()).unwrap_or_default())),
         Operator::Ordered { order, .. } | Operator::Call { order, .. } => ("Apply", ordered(*order)),
         Operator::Conditional { condition, .. } => ("ConditionalApply", print.expr(condition)),
         Operator::Reduce { list, slot, .. } => ("Reduce", print.iteration(*slot, list)),

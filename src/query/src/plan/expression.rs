@@ -42,6 +42,10 @@ pub(crate) enum Expr {
     Arithmetic(Box<Expr>, Vec<(Arithmetic, Expr)>),
     Negate(Box<Expr>),
     Plus(Box<Expr>),
+    /// A part of a condition that is evaluated before its pattern is complete. Where it fails on the data, it has this truth instead.
+    Speculative(Box<Expr>, Option<bool>),
+    /// That condition again, on a complete match. It is evaluated only after some speculation has failed.
+    Recheck(Box<Expr>),
     IsNull(Box<Expr>),
     Text(TextTest, Box<Expr>, Box<Expr>),
     In(Box<Expr>, Box<Expr>),
@@ -107,6 +111,8 @@ macro_rules! each_child {
             | Expr::Not(inner)
             | Expr::Negate(inner)
             | Expr::Plus(inner)
+            | Expr::Speculative(inner, _)
+            | Expr::Recheck(inner)
             | Expr::IsNull(inner) => $visit(inner),
             Expr::DynamicLabels { entity: left, names: right, .. }
             | Expr::Index(left, right)
@@ -245,9 +251,48 @@ impl Expr {
         })
     }
 
+    /// The expression as it was written.
+    pub(crate) fn without_speculation(&self) -> &Self {
+        if let Self::Speculative(inner, _) = self { inner } else { self }
+    }
+
+    /// Whether it may fail for some entities in these slots, and not for others.
+    pub(crate) fn may_fail_on(&self, entities: &BTreeSet<Slot>) -> bool {
+        let reads = |expr: &Self| !expr.slots().is_disjoint(entities);
+        let is_condition = |expr: &Self| expr.is_boolean() || !reads(expr);
+        let mut may_fail = match self {
+            Self::Speculative(..) => return false,
+            Self::Slot(_)
+            | Self::IsNode(_)
+            | Self::Comparison(..)
+            | Self::IsNull(_)
+            | Self::IsType(..)
+            | Self::List(_)
+            | Self::Map(_) => false,
+            Self::Property(owner, _) | Self::Labels(owner, _) => {
+                !matches!(**owner, Self::Slot(_)) && reads(owner)
+            }
+            Self::And(items) | Self::Or(items) => !items.iter().all(is_condition),
+            Self::Not(inner) => !is_condition(inner),
+            Self::Text(test, _, pattern) => *test == TextTest::Matches && reads(pattern),
+            Self::In(_, list) => !matches!(**list, Self::List(_)) && reads(list),
+            Self::Call(function, arguments)
+                if matches!(
+                    (function.name, &arguments[..]),
+                    ("elementId" | "type" | "labels", [Self::Slot(_)]) | ("coalesce", _)
+                ) =>
+            {
+                false
+            }
+            _ => return reads(self),
+        };
+        self.each_child(&mut |child| may_fail = may_fail || child.may_fail_on(entities));
+        may_fail
+    }
+
     /// The two sides of an equality, both ways round.
     fn as_equality(&self) -> Option<[(&Self, &Self); 2]> {
-        let Self::Comparison(left, rest) = self else { return None };
+        let Self::Comparison(left, rest) = self.without_speculation() else { return None };
         let [(Comparison::Equal, right)] = &rest[..] else { return None };
         Some([(left, right), (right, left)])
     }
@@ -300,6 +345,7 @@ impl Expr {
         let mut is_light = match self {
             Self::Constant(_) | Self::Slot(_) | Self::Parameter(_) | Self::Property(..) => true,
             Self::Call(function, _) => matches!(function.name, "type" | "id" | "coalesce"),
+            Self::Speculative(..) | Self::Recheck(_) => true,
             Self::Quantifier { .. } | Self::Text(TextTest::Matches, ..) => false,
             _ => self.is_boolean(),
         };

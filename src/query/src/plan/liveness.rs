@@ -59,7 +59,7 @@ impl Analysis {
                 self.width = self.width.min(*keep);
             }
             Operator::Union(_) => self.width = 0,
-            Operator::BindPath(_) => self.read(operator.slots_read()),
+            Operator::BindPath(_) | Operator::PathSearch(_) => self.read(operator.slots_read()),
             Operator::Distinct(slots) => self.read(slots.iter().copied()),
             Operator::Sort { keys, .. } => self.evaluate(keys.iter().map(|key| &key.value)),
             Operator::Create(creations) => self.create(creations),

@@ -16,6 +16,8 @@ mod liveness;
 mod names;
 mod operands;
 mod optimizer;
+mod paging;
+mod path_search;
 mod pattern;
 mod predicate;
 mod printer;
@@ -39,6 +41,8 @@ pub(crate) use self::{
         Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search, narrow,
         plan_for_projection, properties_read, push_down,
     },
+    paging::{order_pages, saturating_sum},
+    path_search::{PathPart, PathSearch, Repetition},
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
     },
@@ -116,6 +120,7 @@ pub(crate) enum Operator {
     },
     /// The fewest steps between two nodes that are known.
     ShortestPath(Box<ShortestPath>),
+    PathSearch(Box<PathSearch>),
     /// The nodes that a known relationship connects.
     Endpoints(Expand),
     /// The node that a relationship leaves, or the one it enters.
@@ -200,7 +205,7 @@ pub(crate) enum Operator {
         columns: Vec<Slot>,
         writes: bool,
         /// A quantified path pattern: the plan runs again on its own results, so many times in all.
-        repetition: Option<Length>,
+        repetition: Option<Repetition>,
         order: RowOrder,
         names: Names,
     },
@@ -263,6 +268,8 @@ pub(crate) struct Batches {
     /// The slots that later clauses read. Their entities are read again after the last transaction.
     pub(crate) exports: Vec<Slot>,
     pub(crate) consumer: Consumer,
+    /// Its input is not read from the statement's first snapshot, so all of it is taken first.
+    pub(crate) follows_batches: bool,
     pub(crate) on_error: OnError,
     /// The slot of `REPORT STATUS`.
     pub(crate) status: Option<Slot>,
@@ -353,7 +360,7 @@ pub(crate) struct Expand {
     pub(crate) is_reversed: bool,
     /// The relationship comes from a scan, so it is not null and has the right type.
     pub(crate) is_scanned: bool,
-    /// Of many steps on a store: one path to each end is enough.
+    /// Of many steps: one path to each end is enough.
     pub(crate) is_reachability: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
@@ -494,6 +501,10 @@ macro_rules! inner_plans {
             Operator::Merge(merge) => vec![&$($mutable)? merge.plan],
             Operator::ShortestPath(search) => {
                 vec![&$($mutable)? search.path_filter, &$($mutable)? search.step_filter]
+            }
+            Operator::PathSearch(search) => {
+                let PathSearch { parts, filter, .. } = &$($mutable)? **search;
+                parts.$iter().map(|PathPart { plan, .. }| plan).chain([filter]).collect()
             }
             Operator::Union(parts) => parts.$iter().map(|(plan, _)| plan).collect(),
             Operator::Match(pattern) => (pattern.subqueries.$iter())

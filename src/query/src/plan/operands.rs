@@ -43,6 +43,7 @@ impl Operator {
     pub(super) fn slots_read(&self) -> Vec<Slot> {
         let mut slots = match self {
             Self::Distinct(slots) => slots.clone(),
+            Self::PathSearch(search) => vec![search.start],
             Self::Endpoints(expand) | Self::Projected(Projected::Endpoints(expand)) => {
                 vec![expand.relationship]
             }

@@ -41,7 +41,7 @@ impl<'e> Predicate<'e> {
                 found.push(Self { slot, property, test, value, is_whole });
             }
         };
-        match condition {
+        match condition.without_speculation() {
             Expr::Comparison(first, rest) => {
                 let lefts = std::iter::once(&**first).chain(rest.iter().map(|(_, operand)| operand));
                 for (left, (comparison, right)) in lefts.zip(rest) {

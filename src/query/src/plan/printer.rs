@@ -88,6 +88,8 @@ impl Printer {
                 self.chain(first, rest.iter().map(|(operator, right)| (operator.symbol(), right)))
             }
             Expr::Negate(inner) => format!("-{}", self.operand(inner)),
+            Expr::Speculative(inner, _) => self.expr(inner),
+            Expr::Recheck(inner) => format!("recheck({})", self.expr(inner)),
             Expr::Plus(inner) => format!("+{}", self.operand(inner)),
             Expr::IsNull(inner) => format!("{} IS NULL", self.operand(inner)),
             Expr::Text(test, left, right) => self.chain(left, [(text_test(*test), &**right)]),

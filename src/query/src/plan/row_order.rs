@@ -106,7 +106,7 @@ fn mark_operator(operator: &mut Operator, input: Rows, wanted: RowOrder) -> Rows
         | Operator::LoadCsv(_)
         | Operator::Union(_)
         | Operator::Procedure { .. } => Rows::Ordered,
-        Operator::SeekNumericIds { .. } => input.max(Rows::Unordered),
+        Operator::SeekNumericIds { .. } | Operator::PathSearch(_) => input.max(Rows::Unordered),
         Operator::Merge(_) | Operator::Batches(_) => joined,
         _ => input,
     }

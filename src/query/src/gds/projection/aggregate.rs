@@ -117,7 +117,9 @@ fn build(
                 add_row(&mut builder, [source, target], data, &undirected)?
             }
             _ => {
-                return Err(failed("gds.graph.project() was given several names: group the rows by the name"));
+                return Err(failed(
+                    "gds.graph.project() was given several names: group the rows by the name",
+                ));
             }
         }
         builder.charge(meter)?;

@@ -240,6 +240,9 @@ impl Aggregation {
             Self::Min => a.min(b),
             Self::Max => a.max(b),
         };
-        values.filter(|value| self == Self::Single || !value.is_nan()).reduce(combine).unwrap_or(if self == Self::Sum { 0.0 } else { f64::NAN })
+        values
+            .filter(|value| self == Self::Single || !value.is_nan())
+            .reduce(combine)
+            .unwrap_or(if self == Self::Sum { 0.0 } else { f64::NAN })
     }
 }

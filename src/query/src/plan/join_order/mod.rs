@@ -3,8 +3,8 @@
 //! On a projection, [`search`] finds the cheapest order. On a store, which has only rough counts, the choice is greedy: the most
 //! selective node first, then from node to node. Either way a condition is checked as soon as it can be.
 //!
-//! Three things keep the result independent of that order. A non-deterministic condition waits for the whole match. A node's
-//! labels are checked before other conditions on it, which could fail on other nodes. Shortest paths come last, when all that
+//! Three things keep the result independent of that order. A non-deterministic condition waits for the whole match. One that
+//! fails on a partial match lets it pass, and is checked again on the whole. Shortest paths come last, when all that
 //! their conditions read is bound.
 
 mod search;
@@ -87,6 +87,10 @@ struct Solver<'a> {
     missing: BTreeSet<Slot>,
     /// Relationships that are found, by their place in the pattern.
     found: BTreeSet<usize>,
+    /// The slots of its nodes and relationships.
+    entities: BTreeSet<Slot>,
+    /// The conditions that were checked speculatively.
+    rechecks: Vec<Expr>,
 }
 
 impl<'a> Solver<'a> {
@@ -97,7 +101,22 @@ impl<'a> Solver<'a> {
         let routes = pattern.relationships.iter().filter_map(|edge| edge.route);
         let paths = pattern.paths.iter().map(|path| path.slot);
         let missing = nodes.chain(edges).chain(routes).chain(paths).collect();
-        Self { schema, estimate, plan, pattern, missing, found: BTreeSet::new() }
+        let entities = pattern
+            .nodes
+            .iter()
+            .map(|node| node.slot)
+            .chain(pattern.relationships.iter().map(|edge| edge.slot))
+            .collect();
+        Self {
+            schema,
+            estimate,
+            plan,
+            pattern,
+            missing,
+            found: BTreeSet::new(),
+            entities,
+            rechecks: Vec::new(),
+        }
     }
 
     /// Takes some steps, and chooses the others greedily.
@@ -140,6 +159,7 @@ impl<'a> Solver<'a> {
             self.plan.push(Operator::Filter(self.pattern.conditions));
         }
         self.plan.extend(self.pattern.subqueries.into_iter().flat_map(|subquery| subquery.plan));
+        self.plan.extend((!self.rechecks.is_empty()).then_some(Operator::Filter(self.rechecks)));
     }
 
     /// Binds the paths whose parts are found, and checks the conditions on them.
@@ -182,7 +202,15 @@ impl<'a> Solver<'a> {
             let mut predicates = Predicate::all_of(&condition).into_iter().filter(usable);
             match predicates.find_map(|own| Some((self.missing_node(own.slot)?, own))) {
                 Some((node, own)) => {
-                    self.pattern.nodes[node].equal.push((Arc::clone(own.property), own.value.clone()));
+                    // The value of a seek has no row to defer its error with, so it finds nothing instead.
+                    let is_early =
+                        !self.pattern.relationships.is_empty() && own.value.may_fail_on(&self.entities);
+                    let value = if is_early {
+                        Expr::Speculative(own.value.clone().into(), None)
+                    } else {
+                        own.value.clone()
+                    };
+                    self.pattern.nodes[node].equal.push((Arc::clone(own.property), value));
                 }
                 None => self.pattern.conditions.push(condition),
             }
@@ -207,9 +235,25 @@ impl<'a> Solver<'a> {
             conditions.into_iter().partition(|condition| self.is_ready(condition));
         self.pattern.conditions = later;
         self.sort_equalities();
+        let ready = Vec::from_iter(ready.into_iter().map(|condition| self.speculate(condition)));
         if !ready.is_empty() {
             self.plan.push(Operator::Filter(ready));
         }
+    }
+
+    /// Defers the errors of a condition while something else may still rule its row out.
+    fn speculate(&mut self, condition: Expr) -> Expr {
+        // A later condition may rely on a guard that has been deferred.
+        let is_final =
+            self.missing.is_empty() && self.pattern.subqueries.is_empty() && self.rechecks.is_empty();
+        if is_final
+            || condition.is_boolean() && !condition.may_fail_on(&self.entities)
+            || condition.slots().is_disjoint(&self.entities)
+        {
+            return condition;
+        }
+        self.rechecks.push(Expr::Recheck(condition.clone().into()));
+        Expr::Speculative(condition.into(), Some(true))
     }
 
     /// What a node must be like becomes conditions, since it is known, or found without them.
@@ -521,7 +565,7 @@ impl<'a> Solver<'a> {
             let is_of_nodes = self.lists_nodes(list, relationships, route)?;
             self.is_ready(condition).then(|| StepCondition {
                 slot: *slot,
-                condition: Expr::clone(condition),
+                condition: Expr::Speculative(condition.clone(), Some(truth)),
                 truth,
                 is_of_nodes,
             })

@@ -65,5 +65,6 @@ pub(crate) fn plan_for_projection(
     late_fetch::fetch_late(&mut plan);
     let annotations = demand::apply_demand(&mut plan, Demand::rows_of(needed));
     plan.append(&mut writes);
+    find_reachability(&mut plan);
     ProjectionPlan { plan, annotations, wanted: paths.wanted }
 }

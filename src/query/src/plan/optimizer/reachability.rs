@@ -1,54 +1,84 @@
-//! Finds the variable-length patterns on a store of which only the distinct ends matter. They become breadth-first searches.
+//! Finds the variable-length and quantified patterns of which only the distinct ends matter. Those visit no node twice.
+
+use std::collections::BTreeSet;
 
 use crate::{
     eval::Aggregate,
-    plan::{Expand, Operator, Slot},
+    plan::{Expr, Operator, Rollup, Slot, StepCondition},
 };
 
 pub(crate) fn find_reachability(plan: &mut [Operator]) {
-    mark(plan, &[]);
+    mark(plan, &[], false);
 }
 
-/// `outer` are the operators that take the plan's rows.
-fn mark(plan: &mut [Operator], outer: &[Operator]) {
+/// `outer` are the operators that take the plan's rows. With `is_test`, only the existence of a row matters after those.
+fn mark(plan: &mut [Operator], outer: &[&[Operator]], is_test: bool) {
     let mut rest = plan;
     while let [operator, later @ ..] = rest {
+        let consumers = || later.iter().chain(outer.iter().copied().flatten());
         match operator {
             Operator::ExpandMany { expand, length } => {
-                expand.is_reachability = length.min <= 1
-                    && is_free(expand)
-                    && ignores_duplicates(later.iter().chain(outer), expand.relationship);
+                let paths = expand.route.into_iter().chain([expand.relationship]).collect();
+                expand.is_reachability =
+                    length.min <= 1 && ignores_paths(consumers(), paths, &expand.each, is_test);
             }
-            Operator::Ordered { plan, .. } => mark(plan, later),
-            operator => operator.plans_mut().into_iter().for_each(|plan| mark(plan, &[])),
+            Operator::Call { repetition: Some(repetition), columns, plan, .. } => {
+                repetition.is_reachability = repetition.hop.is_some()
+                    && repetition.length.min <= 1
+                    && ignores_paths(consumers(), columns[1..].iter().copied().collect(), &[], is_test);
+                mark(plan, &[], false);
+            }
+            Operator::Ordered { plan, .. } | Operator::Optional { plan, .. } => {
+                mark(plan, &[&[&*later], outer].concat(), is_test)
+            }
+            // Its last operator is a `LIMIT 1`.
+            Operator::Rollup { plan, kind: Rollup::Exists, .. } => {
+                plan.split_last_mut().into_iter().for_each(|(_, plan)| mark(plan, &[], true))
+            }
+            operator => operator.plans_mut().into_iter().for_each(|plan| mark(plan, &[], false)),
         }
         rest = later;
     }
 }
 
-/// Whether any path to a node is as good as another.
-fn is_free(expand: &Expand) -> bool {
-    expand.others.is_empty() && expand.each.is_empty() && expand.route.is_none()
-}
-
-/// Whether some operators drop the slot `paths` unread, and then the duplicates among their rows.
-fn ignores_duplicates<'a>(operators: impl Iterator<Item = &'a Operator>, paths: Slot) -> bool {
-    let mut is_dropped = false;
+/// Whether some operators drop the slots `paths` unread, and then the duplicates among their rows. They may check `steps` again.
+fn ignores_paths<'a>(
+    operators: impl Iterator<Item = &'a Operator>,
+    mut paths: BTreeSet<Slot>,
+    steps: &[StepCondition],
+    is_test: bool,
+) -> bool {
+    let (is_step, mut is_renumbered) = (|slot: &Slot| steps.iter().any(|step| step.slot == *slot), false);
     for operator in operators {
-        let expressions = operator.expressions();
-        if expressions.iter().any(|expr| expr.is_volatile() || !is_dropped && expr.slots().contains(&paths)) {
+        let is_checked = |expr: &Expr| {
+            let written = if let Expr::Recheck(inner) = expr { inner } else { expr.without_speculation() };
+            !is_renumbered && matches!(written, Expr::Quantifier { slot, .. } if is_step(slot))
+        };
+        let reads_paths = operator.slots_read().iter().any(|slot| paths.contains(slot));
+        if operator
+            .expressions()
+            .iter()
+            .any(|expr| expr.is_volatile() || !expr.slots().is_disjoint(&paths) && !is_checked(expr))
+        {
             return false;
         }
         match operator {
-            Operator::Filter(_) | Operator::Extend(_) => {}
-            Operator::Project { keep, .. } => is_dropped |= *keep <= paths,
-            Operator::Distinct(_) => return is_dropped,
+            Operator::BindPath(path) => paths.extend(reads_paths.then_some(path.slot)),
+            _ if reads_paths => return false,
+            Operator::Filter(_)
+            | Operator::Extend(_)
+            | Operator::NumericId { .. }
+            | Operator::Expand(_)
+            | Operator::ExpandMany { .. }
+            | Operator::Projected(_) => {}
+            Operator::Project { keep, .. } => (_, is_renumbered) = (paths.split_off(keep), true),
+            Operator::Distinct(_) => return paths.is_empty(),
             Operator::Aggregate { keep, aggregates, .. } => {
-                return (is_dropped || *keep <= paths)
+                return paths.iter().all(|slot| slot >= keep)
                     && aggregates.iter().all(Aggregate::ignores_duplicates);
             }
             _ => return false,
         }
     }
-    false
+    is_test
 }

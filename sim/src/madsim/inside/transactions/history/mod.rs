@@ -5,6 +5,7 @@
 
 mod commits;
 mod erasure;
+mod named_graphs;
 mod procedures;
 mod reads;
 mod refusals;
@@ -75,7 +76,7 @@ impl Historian {
             self.write().await?;
             self.read_past().await?;
         }
-        Ok(())
+        self.check_named_graph().await
     }
 
     fn below(&self, bound: usize) -> usize {
