@@ -82,7 +82,7 @@ const checks = {
     await shoot("light");
     await page.emulateMedia({ colorScheme: "dark" });
     assert.notEqual(await ground(), light);
-    await page.locator("summary").press("Enter");
+    await page.locator("#details summary").press("Enter");
     await shoot("dark");
     await page.getByLabel("Colours").selectOption("light");
     assert.equal(await ground(), light);

@@ -20,6 +20,8 @@ const drawn = (nodes, relationships) =>
   eventually(async () => assert.deepEqual([await count(".vertex"), await count(".edge")], [nodes, relationships]));
 const scale = async () => Number(/scale\((.*)\)/.exec(await tab.page.locator("#canvas > g").getAttribute("transform"))[1]);
 const captions = () => tab.page.locator("#canvas > g > g:last-child text.shown").allTextContents();
+const fills = () => tab.page.locator(".vertex").evaluateAll((all) => all.map((vertex) => getComputedStyle(vertex).fill));
+const radii = () => tab.page.locator(".vertex").evaluateAll((all) => all.map((vertex) => vertex.r.baseVal.value));
 const statement = () => tab.page.getByLabel("Query", { exact: true });
 const writes = () => tab.page.getByLabel("Allow writes");
 const slider = () => tab.page.getByLabel("History");
@@ -350,5 +352,111 @@ runChecks({
     await page.getByRole("button", { name: /^Order/ }).waitFor();
     await page.getByLabel("Database").selectOption("neo4j");
     await page.getByRole("button", { name: /^LIVES_IN/ }).waitFor();
+  },
+
+  async "only an empty database offers the sample graph"(page) {
+    const offer = page.getByRole("button", { name: "Create a sample graph" });
+    await page.emulateMedia({ colorScheme: "light" });
+    assert(await offer.isHidden());
+    cluster.command("query", "CREATE DATABASE places");
+    await page.getByLabel("Database").selectOption("places");
+    await offer.waitFor();
+    await shoot("empty");
+    await writes().check();
+    cluster.command("query", "USE places CREATE ()");
+    await offer.click();
+    await offer.waitFor({ state: "hidden" });
+    await run("MATCH (n) DETACH DELETE n RETURN count(*) AS deleted");
+    await sees("#rows", /^deleted1$/);
+    await writes().uncheck();
+    await offer.click();
+    await drawn(30, 50);
+    await sees("#labels", "City24Lake2Mountain4");
+    assert(await offer.isHidden());
+    assert.equal(await page.textContent("#notifications"), "");
+    assert.equal(new Set(await fills()).size, 3);
+    await shoot("sample");
+    await page.getByLabel("Colour by").selectOption("island");
+    await page.getByLabel("Size by").selectOption("latitude");
+    assert.equal(new Set(await fills()).size, 4);
+    await shoot("sample-by-island");
+  },
+
+  async "a script is split outside strings, comments and backticks"(page) {
+    await writes().check();
+    await page.getByLabel("Parameters").fill("{p: '!'}");
+    await run([
+      String.raw`CREATE (:Step {i: 1, text: 'a;\'//' + $p}); // it's;${"\u2028"} a comment`,
+      String.raw`CREATE (:Step /* ; " */ {i: 2, text: "/*;\\"});;`,
+      "MATCH (s:Step) RETURN s.text + $p AS `x;``'y` ORDER BY s.i; /* end; */",
+    ].join("\n"));
+    await sees("#rows", "x;`'ya;'//!!/*;\\!");
+    await sees("#script-note", "3 statements completed");
+    await page.getByLabel("Parameters").fill("");
+    await slider().press("Home");
+    await sees("#summary", /^0 rows/);
+    await backToNow();
+    await sees("#summary", /^2 rows/);
+  },
+
+  async "a script stops at its first error, or when it is cancelled"(page) {
+    await run(`CREATE (:Kept {name: '${MARKUP}'});\n\nRETURN 1; MATCH (a RETURN a;\nCREATE (:Skipped)`);
+    await sees("#failure", /^Stopped at statement 3 of 4, on line 3\.[^]*\(line 3, column 20\)/);
+    await sees("#labels", "Kept1");
+    await page.locator("#script-note").click();
+    await sees("#steps", MARKUP);
+    await shoot("script");
+    for (const [script, message] of [
+      ["RETURN 1; /* open; CREATE (:Skipped)", /statement 2 of 2[^]*no end/],
+      ["CREATE (:Skipped);\n:rollback", /^Nothing was run/],
+      ["; // nothing", /no statement/],
+    ]) {
+      await run(script);
+      await sees("#failure", message);
+    }
+    await run("CREATE (:Kept); CALL apoc.util.sleep(20000); CREATE (:Skipped)");
+    await sees("#summary", "statement 2 of 3");
+    await press("Escape");
+    await sees("#failure", /statement 2 of 3.*\sCancelled\.$/);
+    await writes().uncheck();
+    await run("RETURN 1; CREATE (:Skipped)");
+    await sees("#failure", /statement 2 of 2[^]*Allow writes/);
+    await run("MATCH (n:Skipped) RETURN count(n) AS skipped");
+    await sees("#rows", /^skipped0$/);
+  },
+
+  async "nodes are coloured and sized by a property, with a legend"(page) {
+    cluster.command("query", `USE places
+      UNWIND [[0, 9223372036854775807, 1e-9], [1, 9223372036854775807, 0.5], [2, 9223372036854775806, 2.5], [3, '${MARKUP}', 0.0 / 0.0], [4, null, null]] AS row
+      CREATE (:Scored {id: row[0], community: row[1], score: row[2], \`${MARKUP}\`: 1})`);
+    await run("MATCH (n:Scored) RETURN n ORDER BY n.id");
+    await drawn(5, 0);
+    const classes = async () => (await fills()).map((fill, _, all) => all.indexOf(fill));
+    await page.getByLabel("Colour by").selectOption("community");
+    assert.deepEqual(await classes(), [0, 0, 2, 3, 4]);
+    const entries = await page.locator("#colour-legend .chip").evaluateAll((all) => all.map((chip) => [chip.firstChild.data, getComputedStyle(chip, "::before").backgroundColor]));
+    const [, first, second, text, none] = await fills();
+    assert.deepEqual(Object.fromEntries(entries), { "9223372036854775807": first, "9223372036854775806": second, [`"${MARKUP}"`]: text, "no value": none });
+    await page.getByLabel("Size by").selectOption(MARKUP);
+    assert((await radii()).every((radius, _, all) => radius > 0 && radius === all[0]));
+    assert.equal(await count("main img"), 0);
+    await page.getByLabel("Size by").selectOption("score");
+    const [low, middle, high, notANumber, missing] = await radii();
+    assert(notANumber === missing && missing < low && low < middle && middle < high);
+    await shoot("by-community");
+    await page.getByLabel("Colour by").selectOption("score");
+    assert.deepEqual(await classes(), [0, 1, 2, 3, 3]);
+    await sees("#colour-legend", /2\.5no number2$/);
+    assert((await download("SVG")).includes(`fill="${(await fills())[2]}"`));
+    await page.emulateMedia({ colorScheme: "dark" });
+    await shoot("by-score");
+  },
+
+  async "no two labels share a colour"() {
+    await writes().check();
+    await run(`${Array.from({ length: 30 }, (_, i) => `CREATE (:Kind${i} {kind: ${i}});`).join(" ")} MATCH (n) WHERE n.kind >= 0 RETURN n`);
+    await drawn(30, 0);
+    assert.equal(new Set(await fills()).size, 30);
+    await shoot("30-labels");
   },
 });

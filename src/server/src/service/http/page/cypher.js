@@ -8,7 +8,7 @@ export const KEYWORDS = `ALL AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS CONT
 /** Strings and comments may be unfinished. */
 const TOKEN = new RegExp(
   [
-    /(?<comment>\/\/.*|\/\*[^]*?(?:\*\/|$))/,
+    /(?<comment>\/\/[^\n]*|\/\*[^]*?(?:\*\/|$))/,
     /(?<string>'(?:[^'\\]|\\[^]?)*'?|"(?:[^"\\]|\\[^]?)*"?)/,
     /(?<parameter>\$[\p{L}\p{N}_]*)/u,
     /(?<name>`[^`]*`?|[\p{L}_][\p{L}\p{N}_]*)/u,

@@ -37,16 +37,6 @@ export function hued(element, nth) {
   return element;
 }
 
-/** Steps in lightness, which make it rarer that two labels share a colour. */
-const SHADES = ["0%", "13%", "-13%"];
-
-/** A label's colour depends only on its name, by the FNV-1a hash. */
-export function labelled(element, label) {
-  const hash = [...label].reduce((sum, character) => Math.imul(sum ^ character.codePointAt(0), 0x01000193), 0x811c9dc5) >>> 3;
-  element.style.setProperty("--shade", SHADES[hash % SHADES.length]);
-  return hued(element, hash);
-}
-
 export function button(text, action) {
   const element = html("button", { type: "button" }, text);
   element.addEventListener("click", action);
@@ -54,6 +44,7 @@ export function button(text, action) {
 }
 
 export const named = (name, nth) => hued(html("span", { class: "named" }, name), nth);
+export const chip = (name, count) => html("span", { class: "chip" }, name, count === undefined ? "" : html("span", { class: "quiet" }, count.toLocaleString("en")));
 export const badge = (text, tone) => html("span", { class: `badge ${tone}` }, text);
 export const time = (date) => html("time", { class: "quiet", title: date.toString() }, date.toLocaleTimeString("en-GB"));
 export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;

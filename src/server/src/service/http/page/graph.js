@@ -1,10 +1,11 @@
 // Draws nodes and relationships, and reports what is selected, dragged or opened.
 
-import { byId, counted, labelled, set, svg } from "./dom.js";
+import { colourScale, sizeScale } from "./appearance.js";
+import { coloured } from "./colours.js";
+import { byId, counted, set, svg } from "./dom.js";
 import { captionOf } from "./panel.js";
 import { Viewport } from "./viewport.js";
 
-const RADIUS = 16;
 /** Below this scale arrows and relationship types are left out. */
 const NEAR_SCALE = 0.45;
 /** Captions reserve the screen in cells of this size. */
@@ -42,7 +43,8 @@ export function draw(newVertices, newEdges) {
     bundle.forEach((edge, nth) => Object.assign(edge, { nth, among: bundle.length }));
   }
   for (const edge of edges) for (const end of new Set([edge.from, edge.to])) end.edges.push(edge);
-  for (const vertex of vertices) vertex.radius = RADIUS + Math.min(14, Math.sqrt(vertex.edges.length));
+  const [colours, sizes] = [colourScale(vertices), sizeScale(vertices)];
+  for (const vertex of vertices) Object.assign(vertex, { colour: colours.of(vertex), radius: sizes.of(vertex) });
   layers.vertices.replaceChildren(...vertices.map(drawVertex));
   layers.captions.replaceChildren(...vertices.map(({ caption }) => caption));
   layers.edges.replaceChildren(...edges.map(drawEdge));
@@ -53,7 +55,7 @@ export function draw(newVertices, newEdges) {
 function drawVertex(vertex) {
   vertex.element = svg("circle", { class: "vertex", r: vertex.radius });
   vertex.caption = svg("text", { dy: "1.05em" }, captionOf(vertex));
-  if (vertex.labels.length) labelled(vertex.element, vertex.labels[0]);
+  coloured(vertex.element, vertex.colour);
   entities.set(vertex.element, vertex);
   placeVertex(vertex);
   return vertex.element;

@@ -1,6 +1,8 @@
 // The panel beside the graph: the properties of what is selected, or else the legend with its choice of captions.
 
-import { button, byId, counted, html, labelled } from "./dom.js";
+import { appearanceControls, isColouredByLabel } from "./appearance.js";
+import { labelled } from "./colours.js";
+import { button, byId, chip, counted, html } from "./dom.js";
 
 /** The properties that a node is called by, best first. Without any, its first short string or its first value. */
 const CAPTIONS = [/^name$/i, /^title$/i, /name$/i, /title$/i, /^label$/i, /^id$/i, /^key$/i, /id$/i];
@@ -18,8 +20,6 @@ export function captionOf({ labels, properties }) {
   return characters.slice(0, CAPTION_LENGTH_MAX).join("") + (characters.length > CAPTION_LENGTH_MAX ? "…" : "");
 }
 
-export const chip = (name, count) => html("span", { class: "chip" }, name, count === undefined ? "" : html("span", { class: "quiet" }, count.toLocaleString("en")));
-
 /** `actions` are functions by the names of their buttons. */
 export function showEntity({ cid, labels, kind, properties }, actions) {
   const entry = (name, text, kind = "") => [html("dt", {}, name), html("dd", { class: kind }, text)];
@@ -33,6 +33,7 @@ export function showEntity({ cid, labels, kind, properties }, actions) {
 }
 
 export function showLegend(vertices, edges, redraw) {
+  const isByLabel = isColouredByLabel(vertices);
   const captionChoice = ([label, own]) => {
     const names = [...new Set(own.flatMap(({ properties }) => (properties ?? []).map(({ name }) => name)))].sort();
     const options = names.map((name) => html("option", { value: name }, name));
@@ -42,10 +43,12 @@ export function showLegend(vertices, edges, redraw) {
       chosenCaptions.set(label, choice.value);
       redraw();
     });
-    return html("label", {}, label === undefined ? chip("no label", own.length) : labelled(chip(label, own.length), label), choice);
+    const entry = chip(label ?? "no label", own.length);
+    return html("label", {}, isByLabel && label !== undefined ? labelled(entry, label) : entry, choice);
   };
   const largest = (groups) => [...groups].sort(([, a], [, b]) => b.length - a.length).slice(0, 50);
   byId("panel").replaceChildren(
+    ...appearanceControls(vertices, redraw),
     html("h2", {}, counted(vertices.length, "node")),
     ...largest(Map.groupBy(vertices, ({ labels }) => labels[0])).map(captionChoice),
     html("h2", {}, counted(edges.length, "relationship")),

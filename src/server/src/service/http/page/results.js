@@ -15,11 +15,11 @@ const COMMANDS = [
   [/^queries$/, "The Statements page lists running and slow statements."],
   [/^sysinfo$/, "The Cluster page shows members and partitions."],
   [/^(server|connect|disconnect)$/, "The console uses the node in the address bar, and asks you to log on if the cluster has users."],
-  [/^(use|dbs)$/, "A cluster has one database."],
+  [/^(use|dbs)$/, "Choose the database at the top of the page, or begin a statement with USE. SHOW DATABASES lists them."],
   [/^(begin|commit|rollback)$/, "Each statement is a transaction of its own. The prompt of `kotoba-cluster query` has :begin, :commit and :rollback."],
   [/^auto$/, "Leave it out: CALL { … } IN TRANSACTIONS runs as it is."],
   [/^clear$/, "Each result replaces the last one. Clear, in the overview, forgets the recent statements."],
-  [/^style$/, "The legend beside the graph chooses each label's caption."],
+  [/^style$/, "The legend beside the graph chooses colours, sizes and captions."],
 ];
 const HELP = "Run a Cypher statement with Ctrl+Enter, or click a label in the overview. Ctrl+Space completes a word. SHOW PROCEDURES and SHOW FUNCTIONS list what you can call.";
 

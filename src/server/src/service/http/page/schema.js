@@ -1,9 +1,10 @@
 // The overview of labels, relationship types, indexes and constraints. It also teaches the editor their names.
 
 import { read } from "./api.js";
+import { labelled, saveLabelColours } from "./colours.js";
 import { names } from "./completion.js";
 import { identifier } from "./cypher.js";
-import { button, byId, html, labelled } from "./dom.js";
+import { button, byId, html } from "./dom.js";
 
 /** Labels or types that are listed and counted. */
 const LISTED_MAX = 200;
@@ -14,6 +15,7 @@ let loading = new AbortController();
 export function clearSchema() {
   loading.abort();
   for (const id of ["labels", "types", "indexes"]) byId(id).replaceChildren();
+  byId("sample").hidden = true;
   names.labels = names.types = names.properties = [];
 }
 
@@ -38,6 +40,8 @@ export async function loadSchema(run) {
     const types = names.types.slice(0, LISTED_MAX).map((name) => entry(name, `(a)-[r:${identifier(name)}]->(b)`, "a, r, b"));
     byId("labels").replaceChildren(...labels.map(({ name, element }) => labelled(element, name)));
     byId("types").replaceChildren(...types.map(({ element }) => element));
+    saveLabelColours(names.labels);
+    byId("sample").hidden = names.labels.length > 0 || (await rows("MATCH (n) RETURN 1 LIMIT 1")).length > 0;
 
     const indexes = await rows(`SHOW INDEXES ${RULES}, owningConstraint WHERE owningConstraint IS NULL AND type <> 'LOOKUP'`);
     const constraints = await rows(`SHOW CONSTRAINTS ${RULES}`);
