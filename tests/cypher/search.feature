@@ -50,6 +50,82 @@ Feature: Full-text and vector search
       | *                               | [1, 2, 3] |
       | otter - tower                   | [1, 3]    |
 
+  Scenario Outline: Analyzers and queries
+    Given having executed:
+      """
+      CREATE FULLTEXT INDEX texts FOR (n:Text) ON EACH [n.t] OPTIONS {indexConfig: {`fulltext.analyzer`: '<analyzer>'}}
+      """
+    And having executed:
+      """
+      CREATE (:Text {t: '<text>'})
+      """
+    When executing query:
+      """
+      CALL db.index.fulltext.queryNodes('texts', '<query>') YIELD node RETURN count(*) = 1 AS v
+      """
+    Then the result should be, in any order:
+      | v       |
+      | <found> |
+
+    Examples:
+      | analyzer         | text              | query                                    | found |
+      | standard         | car               | cat~0.8                                  | false |
+      | standard         | car               | cat~0.6                                  | true  |
+      | standard         | Smooth            | smith~0.7                                | false |
+      | standard         | qa qa pa qa sa qa | "pa sa qa"~1                             | true  |
+      | standard         | grey old heron    | "grey heron" ~2                          | true  |
+      | standard         | grey old heron    | "grey heron"^2~1.5                       | true  |
+      | standard         | !!!               | *:*                                      | true  |
+      | standard         | !!!               | [* TO *]                                 | false |
+      | standard         | otter             | *:otter                                  | true  |
+      | standard         | İstanbul          | istanbul                                 | true  |
+      | standard         | I love 🍕          | 🍕                                        | true  |
+      | standard         | ยาไทย             | กา                                       | false |
+      | standard-folding | Łódź              | lodz                                     | true  |
+      | standard-folding | Tromsø            | tromso                                   | true  |
+      | standard-folding | thé               | thé                                      | true  |
+      | keyword          | New York          | New York                                 | true  |
+      | keyword          | York              | New York                                 | false |
+      | keyword          | York              | New OR York                              | true  |
+      | keyword          | 2020-01-05T10:30  | t:[2020-01-01T00:00 TO 2020-12-31T23:59] | true  |
+      | cjk              | 北京大学              | 北京                                       | true  |
+      | cjk              | 南京                | 北京                                       | false |
+      | cjk              | ｶﾞｲﾄﾞ             | ガイド                                      | true  |
+
+  Scenario: A wildcard matches a long term
+    Given having executed:
+      """
+      CREATE FULLTEXT INDEX texts FOR (n:Text) ON EACH [n.t] OPTIONS {indexConfig: {`fulltext.analyzer`: 'keyword'}}
+      """
+    And having executed:
+      """
+      CREATE (:Text {t: reduce(url = 'https://example.org/', i IN range(1, 300) | url + 'p')})
+      """
+    When executing query:
+      """
+      CALL db.index.fulltext.queryNodes('texts', 'https*pp') YIELD node RETURN count(*) = 1 AS v
+      """
+    Then the result should be, in any order:
+      | v    |
+      | true |
+
+  Scenario: The option analyzer applies to the query alone
+    Given having executed:
+      """
+      CREATE FULLTEXT INDEX texts FOR (n:Text) ON EACH [n.t] OPTIONS {indexConfig: {`fulltext.analyzer`: 'whitespace'}}
+      """
+    And having executed:
+      """
+      CREATE (:Text {t: 'otter HERON'})
+      """
+    When executing query:
+      """
+      CALL db.index.fulltext.queryNodes('texts', 'OTTER -HERON', {analyzer: 'standard'}) YIELD node RETURN count(*) = 1 AS v
+      """
+    Then the result should be, in any order:
+      | v    |
+      | true |
+
   Scenario Outline: Ranking
     When executing query:
       """
@@ -139,6 +215,8 @@ Feature: Full-text and vector search
       | CALL db.index.fulltext.queryNodes('words', '(river')                                                 | ProcedureCallFailed | *      |
       | CALL db.index.fulltext.queryNodes('words', 'river AND')                                              | ProcedureCallFailed | *      |
       | CALL db.index.fulltext.queryNodes('words', '')                                                       | ProcedureCallFailed | *      |
+      | CALL db.index.fulltext.queryNodes('words', 'river~1.5')                                              | ProcedureCallFailed | *      |
+      | CALL db.index.fulltext.queryNodes('words', 'river', {analyzer: 'other'})                             | ArgumentError  | *      |
       | CALL db.index.fulltext.queryNodes('near', 'river')                                                   | ProcedureCallFailed | *      |
       | CALL db.index.fulltext.queryRelationships('words', 'river')                                          | ProcedureCallFailed | *      |
       | CALL db.index.vector.queryNodes('near', 1, [1, 2, 3])                                                | ProcedureCallFailed | *      |

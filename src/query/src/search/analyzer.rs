@@ -2,10 +2,9 @@
 
 use frostem::{Algorithm, Stemmer};
 use serde::{Deserialize, Serialize};
-use unicode_normalization::UnicodeNormalization as _;
-use unicode_segmentation::UnicodeSegmentation as _;
 
-use crate::Value;
+use super::{folding, tokenizer};
+use crate::{Error, Value, eval::show, excerpt::excerpt};
 
 /// Terms with their positions, in ascending order of those.
 pub type Terms = Vec<(usize, String)>;
@@ -41,6 +40,9 @@ pub enum Analyzer {
     Stop,
     /// The stems of Unicode words in lower case. English also loses its stop words.
     Stemming(Language),
+    /// Like `Standard`, with overlapping pairs of Chinese, Japanese and Korean characters. It needs feature level 10.
+    #[doc(hidden)]
+    Cjk,
 }
 
 /// A language that has a Snowball stemmer.
@@ -89,6 +91,16 @@ impl Analyzer {
         [StandardNoStopWords, Standard, StandardFolding, Simple, Stop, Whitespace, Keyword]
             .into_iter()
             .chain(stemming)
+            .chain([Self::Cjk])
+    }
+
+    /// The analyzer that the value of an option names.
+    pub(super) fn from_option(option: &str, value: &Value) -> Result<Self, Error> {
+        let name = if let Value::String(name) = value { name } else { "" };
+        Self::all().find(|analyzer| analyzer.name() == name).ok_or_else(|| {
+            let names = Vec::from_iter(Self::all().map(Self::name)).join(", ");
+            Error::argument(format!("The option {option} is one of {names}, not {}", excerpt(&show(value))))
+        })
     }
 
     pub(crate) const fn name(self) -> &'static str {
@@ -100,6 +112,7 @@ impl Analyzer {
             Self::Keyword => "keyword",
             Self::StandardFolding => "standard-folding",
             Self::Stop => "stop",
+            Self::Cjk => "cjk",
             Self::Stemming(language) => STEMMERS[language as usize].1.name(),
         }
     }
@@ -126,45 +139,71 @@ impl Analyzer {
 
     /// The terms of a text. A stop word leaves a gap.
     pub(super) fn terms(self, text: &str) -> Terms {
-        let words: Vec<_> = match self {
+        let normalized =
+            |words: Vec<&str>| Vec::from_iter(words.into_iter().map(|word| self.normalize(word)));
+        let words = match self {
             Self::StandardNoStopWords | Self::Standard | Self::StandardFolding | Self::Stemming(_) => {
-                text.unicode_words().collect()
+                normalized(tokenizer::standard(text))
             }
-            Self::Simple | Self::Stop => {
-                text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).collect()
-            }
-            Self::Whitespace => text.split_whitespace().collect(),
-            Self::Keyword => vec![text],
+            Self::Simple | Self::Stop => normalized(tokenizer::letters(text)),
+            Self::Whitespace => normalized(tokenizer::whitespace(text)),
+            Self::Keyword => vec![abridged(text.to_owned())],
+            Self::Cjk => tokenizer::bigrams(text, |word| self.normalize(word)),
         };
-        let terms = words.into_iter().map(|word| self.fold(word)).enumerate();
-        let has_stop_words = matches!(
-            self,
-            Self::Standard | Self::StandardFolding | Self::Stop | Self::Stemming(Language::English)
-        );
-        let terms =
-            terms.filter(|(_, term)| !has_stop_words || STOP_WORDS.binary_search(&term.as_str()).is_err());
-        let Self::Stemming(language) = self else { return terms.collect() };
-        let stemmer = Stemmer::new(STEMMERS[language as usize].1);
-        terms.map(|(position, term)| (position, stemmer.stem(&term).into_owned())).collect()
+        let terms = words.into_iter().enumerate().filter(|(_, word)| !self.is_stop_word(word));
+        match self {
+            Self::StandardFolding => {
+                terms.map(|(position, term)| (position, folding::without_diacritics(term))).collect()
+            }
+            Self::Stemming(language) => {
+                let stemmer = Stemmer::new(STEMMERS[language as usize].1);
+                terms.map(|(position, term)| (position, stemmer.stem(&term).into_owned())).collect()
+            }
+            _ => terms.collect(),
+        }
     }
 
     /// The form of a word before stemming, which wildcard and fuzzy terms keep.
     pub(super) fn fold(self, word: &str) -> String {
-        let term = match self {
-            Self::Whitespace | Self::Keyword => word.to_owned(),
-            Self::StandardFolding => {
-                let is_diacritic = |c: &char| ('\u{300}'..='\u{36f}').contains(c);
-                word.to_lowercase().replace('ß', "ss").nfkd().filter(|c| !is_diacritic(c)).nfc().collect()
-            }
-            Self::Stemming(_) => word.to_lowercase().replace('’', "'"),
-            Self::StandardNoStopWords | Self::Standard | Self::Simple | Self::Stop => word.to_lowercase(),
-        };
-        if term.len() <= TERM_BYTES_KEPT {
-            return term;
-        }
-        let hash = xxhash_rust::xxh3::xxh3_128(term.as_bytes());
-        format!("{}{hash:032x}", &term[..term.floor_char_boundary(TERM_BYTES_KEPT)])
+        let word = self.normalize(word);
+        abridged(if self == Self::StandardFolding { folding::without_diacritics(word) } else { word })
     }
+
+    /// The form in which a word may be a stop word. It has its diacritics: `thé` is none.
+    fn normalize(self, word: &str) -> String {
+        match self {
+            Self::Whitespace | Self::Keyword => word.to_owned(),
+            Self::Stemming(_) => folding::lowercase(word).replace('’', "'"),
+            Self::Cjk => folding::lowercase(&folding::usual_width(word)),
+            Self::StandardNoStopWords
+            | Self::Standard
+            | Self::StandardFolding
+            | Self::Simple
+            | Self::Stop => folding::lowercase(word),
+        }
+    }
+
+    fn is_stop_word(self, word: &str) -> bool {
+        let is_english = |word: &str| STOP_WORDS.binary_search(&word).is_ok();
+        match self {
+            Self::Standard | Self::StandardFolding | Self::Stop => is_english(word),
+            Self::Stemming(Language::English) => is_english(word.strip_suffix("'s").unwrap_or(word)),
+            Self::Cjk => matches!(word, "s" | "t" | "www") || word != "an" && is_english(word),
+            Self::StandardNoStopWords
+            | Self::Simple
+            | Self::Whitespace
+            | Self::Keyword
+            | Self::Stemming(_) => false,
+        }
+    }
+}
+
+fn abridged(term: String) -> String {
+    if term.len() <= TERM_BYTES_KEPT {
+        return term;
+    }
+    let hash = xxhash_rust::xxh3::xxh3_128(term.as_bytes());
+    format!("{}{hash:032x}", &term[..term.floor_char_boundary(TERM_BYTES_KEPT)])
 }
 
 #[cfg(test)]

@@ -132,13 +132,7 @@ impl SearchKind {
             };
             match (&mut self, key.to_lowercase().as_str()) {
                 (Self::FullText(analyzer), "fulltext.analyzer") => {
-                    let named = Analyzer::all().find(|analyzer| analyzer.name() == text);
-                    *analyzer = named.ok_or_else(|| {
-                        refusal(&format!(
-                            "one of {}",
-                            Vec::from_iter(Analyzer::all().map(Analyzer::name)).join(", ")
-                        ))
-                    })?;
+                    *analyzer = Analyzer::from_option(key, value)?;
                 }
                 (Self::Vector { similarity, .. }, "vector.similarity_function") => {
                     let named = [Similarity::Cosine, Similarity::Euclidean]

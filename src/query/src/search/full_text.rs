@@ -10,6 +10,7 @@ use super::{
     TextMatches, TextQuery, count_of,
     entities::{FETCH_MAX, entity_bytes, fetch, record, view, visit},
     index_named, lucene,
+    matching::has_text,
 };
 use crate::{
     Analyzer, EntityKind, Error, Map, Value,
@@ -65,17 +66,17 @@ impl TextCursor {
         let (SearchKind::FullText(analyzer), Value::String(text)) = (index.kind, &arguments[1]) else {
             return Err(Error::argument("A full-text query is a string, not null"));
         };
-        let option = |name: &str, default| match &arguments[2] {
-            Value::Map(options) => options
-                .get(name)
-                .filter(|value| **value != Value::Null)
-                .map_or(Ok(default), |count| count_of(count, name)),
-            _ => Ok(default),
+        let option = |name: &str| match &arguments[2] {
+            Value::Map(options) => options.get(name).filter(|value| **value != Value::Null),
+            _ => None,
         };
+        let count = |name: &str, default| option(name).map_or(Ok(default), |count| count_of(count, name));
+        let query_analyzer =
+            option("analyzer").map_or(Ok(analyzer), |name| Analyzer::from_option("analyzer", name))?;
         // `LIMIT` itself refuses a bad count.
         let needed = arguments.get(3).and_then(|count| count_of(count, "").ok()).unwrap_or(usize::MAX);
-        let (skip, limit) = (option("skip", 0)?, option("limit", usize::MAX)?.min(needed));
-        let query = Arc::new(lucene::parse(text, &index.properties, analyzer)?);
+        let (skip, limit) = (count("skip", 0)?, count("limit", usize::MAX)?.min(needed));
+        let query = Arc::new(lucene::parse(text, &index.properties, query_analyzer)?);
 
         let (view, mut memory) = (view(&index, session).await?, MemoryReservation::default());
         let meter = &session.run.meter;
@@ -133,6 +134,9 @@ impl TextCursor {
         properties: &Map,
         meter: &Meter,
     ) -> Result<(), Error> {
+        if !has_text(&self.index.properties, properties) {
+            return Ok(());
+        }
         let mut terms = Vec::with_capacity(self.index.properties.len());
         for property in self.index.properties.iter().map(|name| properties.get(name)) {
             meter.tick(Analyzer::texts(property).map(str::len).sum())?;

@@ -10,6 +10,8 @@
 //! | `change_log` | which entities differ between an index and a snapshot |
 //! | `entities` | reads and scans the entities that an index covers |
 //! | `vector` | similarity, and the nearest neighbours |
+//! | `tokenizer` | from text to words |
+//! | `folding` | case, diacritics and width |
 //! | `analyzer` | from text to terms |
 //! | `lucene` | from Lucene's query syntax to a tree |
 //! | `matching` | the frequency of a query's leaf in a text |
@@ -21,10 +23,12 @@ mod bm25;
 mod change_log;
 mod definition;
 mod entities;
+mod folding;
 mod full_text;
 mod lucene;
 mod matching;
 mod reader;
+mod tokenizer;
 mod vector;
 
 use std::time::Duration;
@@ -37,6 +41,7 @@ pub use self::{
     lucene::{Glob, Leaf, Matcher, TextQuery},
     matching::{Frequency, OCCURRENCE, phrase_frequency},
     reader::{Candidate, EntityKey, IndexReader, SearchView, TextMatches, Tick},
+    tokenizer::character_classes_hash,
     vector::Similarity,
 };
 pub(super) use self::{full_text::TextCursor, vector::nearest};

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use kotoba_base::hashed::HashMap;
 use kotoba_query::{
     Analyzer, Map,
-    search::{EntityKey, FieldStatistics, IndexReader},
+    search::{EntityKey, FieldStatistics, IndexReader, character_classes_hash},
 };
 use serde::{Deserialize, Serialize};
 use tantivy::{
@@ -33,7 +33,7 @@ use self::{
 use super::{Checkpoint, IndexDirectory, IndexWriter, SaveJob, damaged};
 
 /// Rises when the schema or the terms of a text change.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// Terms that wait for a commit, at most, and what a document counts for beside its own.
 const BUFFERED_TERMS_MAX: usize = 1 << 20;
 const DOCUMENT_TERMS: usize = 8;
@@ -255,7 +255,8 @@ impl Payload {
 
     /// All that the files' contents depend on.
     fn format() -> String {
-        let unicode = (char::UNICODE_VERSION, unicode_segmentation::UNICODE_VERSION);
+        let unicode =
+            (char::UNICODE_VERSION, unicode_segmentation::UNICODE_VERSION, character_classes_hash());
         format!("{FORMAT}, {}, Unicode {unicode:?}", tantivy::version_string())
     }
 

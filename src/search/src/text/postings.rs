@@ -151,6 +151,10 @@ impl<'q> LeafLookup<'q> {
         let index = &*segment.terms[self.leaf.field];
         let range = index.terms().range();
         let range = match (&self.leaf.matcher, &self.automaton) {
+            (matcher, _) if matcher.is_match_all() => {
+                tick(segment.docs() as usize)?;
+                return Ok(Postings::of((0..segment.docs()).map(|doc| (doc, OCCURRENCE)).collect()));
+            }
             (Matcher::Phrase(phrase, _), _) if phrase.len() == 1 => {
                 let postings = read(index, &phrase[0].1, IndexRecordOption::WithFreqs)?;
                 return Ok(
