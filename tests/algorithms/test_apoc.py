@@ -43,3 +43,15 @@ def test_json_files(db):
     file.write_text("{}\n{")
     with pytest.raises(ClientError, match="line 2"):
         db("CALL apoc.load.json('isles.json')")
+
+
+def test_a_driver_repeats_no_batch_after_a_conflict(db):
+    def work(transaction):
+        transaction.run("CALL apoc.periodic.iterate('RETURN 1 AS i', 'CREATE (:Once)', {})").consume()
+        transaction.run("MATCH (c:Counter) SET c.v = c.v + 1").consume()
+        db("MATCH (c:Counter {v: 0}) SET c.v = 5")
+
+    db("CREATE (:Counter {v: 0})")
+    with db.driver().session(database=db.name) as session, pytest.raises(Exception, match="committed stay"):
+        session.execute_write(work)
+    assert db("MATCH (n:Once) RETURN count(n)") == [[1]]

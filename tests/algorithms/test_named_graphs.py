@@ -110,3 +110,10 @@ def test_an_algorithm_obeys_limits_and_is_listed_and_terminated_from_another_nod
         db("TERMINATE TRANSACTIONS $ids", node=1, ids=db("CALL gds.listProgress('j') YIELD transactionId", node=1)[0])
         with pytest.raises(ClientError, match="TERMINATE TRANSACTIONS"):
             running.result()
+
+
+def test_a_definition_holds_no_entity(db):
+    db("CREATE (:Secret)")
+    with pytest.raises(Exception, match="pass ids"):
+        db("""MATCH (n) CALL gds.graph.project.cypher('g', 'RETURN id($n) AS id', 'UNWIND [] AS x RETURN x AS source, x AS target',
+              {parameters: {n: n}}) YIELD nodeCount RETURN nodeCount""")

@@ -95,7 +95,7 @@ Feature: APOC's functions for lists, maps, strings and JSON, and its small proce
       | RETURN apoc.convert.fromJsonMap('[1]')   | ArgumentError |
       | RETURN apoc.convert.fromJsonList('[1')   | ArgumentError |
       | CREATE (n) RETURN apoc.convert.toJson(n) | TypeError     |
-      | CALL apoc.path.subgraphNodes(1, {})      | TypeError     |
+      | CALL apoc.path.subgraphNodes(1.5, {})    | TypeError     |
       | CALL apoc.path.subgraphNodes([], {x: 1}) | ArgumentError |
 
   Scenario Outline: APOC's own rules for null, ids and options

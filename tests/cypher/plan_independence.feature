@@ -23,21 +23,27 @@ Feature: A plan does not change an outcome, nor whether a search ends
       | UNWIND [{label: 'Port', code: 'OSL'}] AS row MATCH (n) WHERE row.label IN labels(n) AND toUpper(n.code) = row.code RETURN n.k | 1 |
       | MATCH (a:Port), (b:Port) WHERE id(a) < id(b) AND 6 / abs(a.k - b.k) > 3 RETURN count(*) | 2 |
       | MATCH (n:Port) RETURN count(ALL n) | 3 |
+      | MATCH p = (:Port {k: 2}) (()-->())+ (b:Port) WHERE all(n IN nodes(p) WHERE toUpper(n.code) > '') RETURN b.k | 3 |
       | MATCH (n:Port) WHERE any(c IN n.code WHERE c = 'osl') RETURN n.k | 1 |
       | MATCH (n:Port)–[:RAIL]–>() WITH n {.k} RETURN n | {k: 3} |
       | CALL () { MATCH (n:Port) RETURN n {.k} ORDER BY n.code LIMIT 1 } RETURN n | {k: 3} |
       | CALL () { MATCH (n:Port) RETURN n {rank: -n.k} ORDER BY n.rank LIMIT 1 } RETURN n | {rank: -3} |
 
-  Scenario: A deferred error is raised for a complete match
+  Scenario Outline: A deferred error is raised for a complete match
     Given having executed:
       """
       CREATE (:Port {code: 77})-[:SHIP]->()-[:SHIP]->()
       """
     When executing query:
       """
-      MATCH (n:Port)-->()-->() WHERE toUpper(n.code) = 'OSL' RETURN count(*)
+      MATCH (n:Port)-->(m)-->() WHERE toUpper(n.code) = <value> RETURN count(*)
       """
     Then a TypeError should be raised at runtime: InvalidArgumentValue
+
+    Examples:
+      | value  |
+      | 'OSL'  |
+      | m.code |
 
   Scenario Outline: A grid has too many paths to enumerate
     Given having executed:
@@ -65,6 +71,10 @@ Feature: A plan does not change an outcome, nor whether a search ends
       | MATCH p = ANY SHORTEST (:X {k: 0}) (()-[:ROAD]-(n WHERE n.lit))+ () RETURN count(*) | 34 |
       | MATCH p = ANY SHORTEST (:X {k: 0})-[:ROAD]-+()-[:HAS]->(:Shop) RETURN length(p) | 3 |
       | MATCH p = SHORTEST 2 (:X {k: 0})-[:ROAD]-+()--(:X {k: 100}) RETURN count(*) | 0 |
+      | MATCH p = SHORTEST 2 (:X {k: 100})-[:ROAD]-{1,1000000}(:X {k: 101}) RETURN count(*) | 1 |
+      | MATCH p = SHORTEST 2 GROUPS (:X {k: 0})-[:ROAD]-{1,11}(:X {k: 35}) RETURN count(*) | 252 |
+      | MATCH p = (:X {k: 0})-[:ROAD*]-() WITH p SKIP 0 LIMIT 5 RETURN count(p) | 5 |
+      | UNWIND [0] AS k MATCH (:X {k: k})-[:ROAD*]-(b) WITH DISTINCT b.k AS k ORDER BY k SKIP 1 LIMIT 1 RETURN k | 1 |
 
   Scenario Outline: Pages have one order, whichever end a plan begins at
     Given having executed:

@@ -14,7 +14,7 @@ const NOT_SIMULATED: [(&[&str], &str); 10] = [
         "they reach a named graph as the simulated calls do, and write by ordinary statements",
     ),
     (
-        &["gds.list", "gds.listProgress", "gds.debug.arrow"],
+        &["gds.list", "gds.listProgress", "gds.debug.*"],
         "they describe the program, or reword SHOW TRANSACTIONS",
     ),
     (&["apoc.load.json", "apoc.import.json"], "a simulated node reads no files"),

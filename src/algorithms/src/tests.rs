@@ -1,4 +1,4 @@
-//! What holds for all algorithms. `tests/applications/algorithms.py` compares their results with igraph's and networkx's.
+//! What holds for all algorithms. `tests/algorithms` compares their results with igraph's.
 
 use std::sync::{
     Arc,
@@ -66,29 +66,29 @@ type Run = fn(&Graph, &Job) -> Result<String, Cancelled>;
 
 /// Each with a checksum of its result on one graph.
 const ALGORITHMS: [(&str, u32, Run); 11] = [
-    ("PageRank", 0, |graph, job| {
+    ("PageRank", 840_660_440, |graph, job| {
         let options =
             page_rank::Options { damping: 0.85, iterations_max: 20, tolerance: 1e-7, sources: Vec::new() };
         Ok(format!("{:?}", page_rank::page_rank(graph, &options, job)?.scores))
     }),
-    ("weak components", 0, |graph, job| {
+    ("weak components", 740_311_314, |graph, job| {
         Ok(format!("{:?}", components::weak(graph, |_, _, weight| weight > 0.9, job)?))
     }),
-    ("strong components", 0, |graph, job| Ok(format!("{:?}", components::strong(graph, job)?))),
-    ("triangles", 0, |graph, job| Ok(format!("{:?}", triangles::count(graph, usize::MAX, job)?))),
-    ("betweenness", 0, |graph, job| {
+    ("strong components", 422_233_728, |graph, job| Ok(format!("{:?}", components::strong(graph, job)?))),
+    ("triangles", 1_349_698_744, |graph, job| Ok(format!("{:?}", triangles::count(graph, usize::MAX, job)?))),
+    ("betweenness", 492_811_291, |graph, job| {
         Ok(format!("{:?}", betweenness::betweenness(graph, &betweenness::sample_sources(graph, 50, 1), job)?))
     }),
-    ("Leiden", 0, |graph, job| Ok(format!("{:?}", leiden(graph, 10, job)?))),
-    ("Louvain", 0, |graph, job| {
+    ("Leiden", 1_414_164_556, |graph, job| Ok(format!("{:?}", leiden(graph, 10, job)?))),
+    ("Louvain", 4_045_485_073, |graph, job| {
         let options = community::LouvainOptions { levels_max: 10, iterations_max: 10, tolerance: 1e-4 };
         Ok(format!("{:?}", community::louvain(graph, None, &options, job)?))
     }),
-    ("label propagation", 0, |graph, job| {
+    ("label propagation", 2_019_685_302, |graph, job| {
         let labels = (0..graph.node_count() as Node).collect();
         Ok(format!("{:?}", community::label_propagation(graph, labels, None, 10, job)?.labels))
     }),
-    ("node similarity", 0, |graph, job| {
+    ("node similarity", 1_827_530_744, |graph, job| {
         let metric = similarity::Metric::Jaccard;
         let options = similarity::Options {
             metric,
@@ -100,8 +100,8 @@ const ALGORITHMS: [(&str, u32, Run); 11] = [
         };
         Ok(format!("{:?}", similarity::node_similarity(graph, &options, job)?))
     }),
-    ("kNN", 0, |graph, job| Ok(format!("{:?}", nearest(graph.node_count(), job)?.lists))),
-    ("FastRP", 0, |graph, job| {
+    ("kNN", 2_634_106_983, |graph, job| Ok(format!("{:?}", nearest(graph.node_count(), job)?.lists))),
+    ("FastRP", 1_118_720_097, |graph, job| {
         let (keys, features) = (&Vec::from_iter(0..graph.node_count() as i64), &graph.weighted_degrees(job)?);
         let weights = &[0.1, 1.0, 1.0];
         let options = fast_rp::Options {

@@ -423,7 +423,9 @@ impl Statements {
             }
             _ => {
                 self.is_lost
-                    && Statement::parse_for_any_database(text).is_ok_and(|parsed| parsed.is_read_only())
+                    && Statement::parse_for_any_database(text).is_ok_and(|parsed| {
+                        parsed.is_read_only() && parsed.effect() == kotoba_query::Effect::Read
+                    })
             }
         };
         let pause = backoff.next();

@@ -11,7 +11,7 @@ use super::{gzip, unreadable, wrong};
 pub const HEAD_BYTES: u64 = 64 << 10;
 const TAR_MAGIC_AT: usize = 257;
 /// How files begin that are no text, or not only the data.
-const OTHERS: [(&[u8], &str); 10] = [
+const OTHERS: [(&[u8], &str); 12] = [
     (gzip::MAGIC, "gzip within gzip: unpack it with gunzip"),
     (b"\xfd7zXZ", "xz: unpack it with unxz"),
     (b"\x28\xb5\x2f\xfd", "Zstandard: unpack it with unzstd"),
@@ -20,9 +20,12 @@ const OTHERS: [(&[u8], &str); 10] = [
     (b"\xd0\xcf\x11\xe0", "an old or encrypted Excel workbook: save it as plain xlsx or CSV"),
     (b"PAR1", "Parquet: load it with `import`"),
     (b"SQLite format", "a database of SQLite: write its tables as CSV"),
+    (b"DZV1", NEO4J_DUMP),
+    (b"DGV1", NEO4J_DUMP),
     (b"KDBSNAP", "a part of a backup: `restore` reads its directory"),
     (b"```", "Markdown: remove the lines with the code fence (```)"),
 ];
+const NEO4J_DUMP: &str = "a dump of Neo4j: load it there, and export it as docs/from-neo4j.md shows";
 
 /// Refuses a file that begins like a known format that is not text.
 pub fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {

@@ -232,13 +232,16 @@ fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static 
             let (mut stored, mut kinds) = (Vec::with_capacity(items.len()), BTreeSet::new());
             for item in items.iter() {
                 let (item, kind) = to_value(name, item)?;
+                kinds.extend((item != graph::Value::Null).then_some(kind));
                 stored.push(item);
-                kinds.insert(kind);
             }
             let mut kinds = kinds.into_iter();
             match (kinds.next(), kinds.next()) {
                 (kind, None) => (graph::Value::Array(stored), kind.flatten()),
-                _ if items.iter().all(|item| matches!(item, Value::Integer(_) | Value::Float(_))) => {
+                _ if items
+                    .iter()
+                    .all(|item| matches!(item, Value::Null | Value::Integer(_) | Value::Float(_))) =>
+                {
                     (graph::Value::Array(stored), Some(FLOAT))
                 }
                 _ => return Err(refuse(name, "it is a list of values of different kinds")),
@@ -254,7 +257,10 @@ fn to_value(name: &str, value: &Value) -> Result<(graph::Value, Option<&'static 
                 for (entry, value) in entries.iter() {
                     let (value, kind) = to_value(name, value)?;
                     if kind.is_some() {
-                        return Err(refuse(name, "it is a map with values of times or places"));
+                        return Err(refuse(
+                            name,
+                            "a map cannot hold temporal values, points, NaN or infinity",
+                        ));
                     }
                     stored.insert(entry.to_string(), value);
                 }

@@ -72,8 +72,10 @@ impl Latest {
 
 impl Planned {
     fn for_projection(bound: &BoundStatement, schema: &Schema, projection: &Projection) -> Self {
+        let mut plan = bound.plan.clone();
+        crate::plan::order_first_page(&mut plan, bound.width, bound.columns.len());
         let ProjectionPlan { plan, annotations, wanted } =
-            plan_for_projection(bound.plan.clone(), bound.columns.len(), schema, projection);
+            plan_for_projection(plan, bound.columns.len(), schema, projection);
         let epoch = Some(Arc::clone(projection.epoch()));
         Self {
             plan,

@@ -8,7 +8,10 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{self, placement::Register};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
-use kotoba_isolation::reader::PartitionRead;
+use kotoba_isolation::{
+    constraints::catalogue::{Catalogue, needs_level_10},
+    reader::PartitionRead,
+};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::left;
 use tokio::time::{sleep, timeout};
@@ -39,6 +42,13 @@ impl TransactionManager {
                 // Even empty settings tell a restore that the backup implies no older defaults.
                 if has_settings {
                     registers.set(Register::Settings, self.settings().encode());
+                } else if Catalogue::decode(registers.get(Register::Catalogue))?
+                    .search_indexes
+                    .iter()
+                    .any(needs_level_10)
+                {
+                    let what = "this client cannot back up an index with the analyzer cjk: use the cluster's version of the program";
+                    return Err(ClusterError::new(ErrorCode::Statement, what));
                 }
                 Ok::<Bytes, ClusterError>(
                     if has_settings { registers } else { registers.below_level_10() }.encode().into(),

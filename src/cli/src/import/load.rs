@@ -117,6 +117,8 @@ pub(super) struct Load<S: ?Sized = dyn Sink> {
     /// What was inferred, and what may be wrong with it.
     pub(super) notices: Vec<String>,
     told: BTreeSet<(usize, &'static str)>,
+    /// The properties of each file that were reported to look like dates.
+    date_properties: BTreeSet<(usize, String)>,
     pub(super) is_quiet: bool,
     /// Files of Cypher, which are run instead of read.
     pub(super) scripts: Vec<(String, Text)>,
@@ -135,6 +137,7 @@ impl<S: Sink> Load<S> {
             rejects: None,
             notices: Vec::new(),
             told: BTreeSet::new(),
+            date_properties: BTreeSet::new(),
             is_quiet: false,
             scripts: Vec::new(),
             surveyed: Count::new("rows surveyed"),
@@ -182,6 +185,11 @@ impl<S: Sink + ?Sized> Load<S> {
         if self.told.insert((self.files.0.len(), notice)) {
             self.notice(None, notice);
         }
+    }
+
+    /// Whether this is the first text of a property in this file that looks like a date.
+    pub(super) fn is_first_date(&mut self, property: &str) -> bool {
+        self.date_properties.insert((self.files.0.len(), property.to_owned()))
     }
 
     pub(super) fn tell(&mut self, notice: String) {

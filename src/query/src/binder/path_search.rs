@@ -11,8 +11,8 @@ use crate::{
     Error,
     eval::Kind,
     parser::ast::{
-        Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier, RelationshipPattern,
-        Selector,
+        Comparison, Expression, ExpressionKind, Length, Name, NodePattern, Pattern, Quantifier,
+        RelationshipPattern, Selector,
     },
     plan::{Expr, Operator, PathPart, PathSearch, Slot},
 };
@@ -65,7 +65,9 @@ impl Binder<'_> {
         let (own, mut conditions) = (pattern.condition.take(), outer.to_vec());
         own.iter().for_each(|condition| conjuncts(condition, &mut conditions));
         // A search for each pair of ends stops at its paths, and pays where the ends are few.
-        let has_one_end = self.is_anchored(pattern.end(), &conditions);
+        let end = pattern.end();
+        let has_one_end = end.variable.iter().any(|name| self.scope.names.contains_key(&name.text))
+            || selector != Selector::ALL && has_key(end, &conditions);
         let [first, last, path] = self.name_ends(&mut pattern, "whole");
         let hidden = self.scope.hidden.clone();
         let unknown = all_variables(&pattern)
@@ -150,7 +152,11 @@ impl Binder<'_> {
         // Outside a quantified part its variables are lists.
         let conditions = if quantifier.is_some() { &mut Vec::new() } else { conditions };
         let [.., path] = inner.find_piece(piece, Some(current), conditions)?;
-        steps.iter().try_for_each(|step| inner.filter(step))?;
+        for step in steps {
+            // The filter of whole paths raises its errors.
+            let step = Expr::Speculative(inner.condition(step)?.into(), Some(true));
+            inner.plan.push(Operator::Filter(vec![step]));
+        }
         inner.check_budget(at)?;
         let variables = Vec::from_iter(own.iter().map(|name| inner.scope.names[&name.text].clone()));
         inner.project(
@@ -170,6 +176,20 @@ impl Binder<'_> {
             own.into_iter().zip(kinds).collect(),
         ))
     }
+}
+
+/// Whether an equality selects a node.
+fn has_key(node: &NodePattern, conditions: &[&Expression]) -> bool {
+    let selects = |condition: &Expression| {
+        let is_equality = match &condition.kind {
+            ExpressionKind::Comparison(_, rest) => matches!(rest[..], [(Comparison::Equal, _)]),
+            other => matches!(other, ExpressionKind::In(..)),
+        };
+        is_equality && node.variable.iter().any(|name| condition.any(&|part| *part == name.variable()))
+    };
+    let mut all = conditions.to_vec();
+    node.condition.iter().for_each(|condition| conjuncts(condition, &mut all));
+    node.properties.is_some() || all.into_iter().any(selects)
 }
 
 fn part_path() -> Name {

@@ -75,7 +75,11 @@ impl NestedStatement {
             return Err(Error::missing_parameter(name));
         }
         outer.meter.tick(bound.planning_work)?;
-        parameters.values().try_for_each(|value| outer.meter.adopt_parameter(value))?;
+        bound
+            .parameters
+            .iter()
+            .filter_map(|name| parameters.get(name))
+            .try_for_each(|value| outer.meter.adopt_parameter(value))?;
         let projection = outer.current_projection().filter(|_| bound.benefit != Benefit::None);
         let planned = stack::with_levels(bound.levels, || {
             let (schema, projection) = (&outer.schema, projection.as_deref());

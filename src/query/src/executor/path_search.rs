@@ -16,12 +16,13 @@ use crate::{
     eval::{Values, put},
     meter::MemoryReservation,
     parser::ast::Length,
-    plan::{Operator, PathPart, PathSearch},
+    plan::{Operator, PathSearch},
 };
 
 const NAME: &str = "A search for paths";
 /// Of a transition and the state that it may add.
 const TRANSITION_BYTES: usize = 256;
+const COUNTED_MAX: u64 = 10;
 
 /// The search for one input row.
 #[derive(Debug)]
@@ -81,9 +82,20 @@ impl Stage {
     }
 }
 
-impl PathPart {
-    fn bounds(&self) -> Length {
-        self.quantifier.unwrap_or(Length { min: 1, max: Some(1) })
+impl PathSearch {
+    /// The only quantified part and its upper bound, if that is too high to have states for each count. It then bounds the path's length.
+    fn loose_bound(&self) -> Option<(usize, u64)> {
+        let mut quantified =
+            self.parts.iter().enumerate().filter_map(|(place, part)| Some((place, part.quantifier?)));
+        let (place, length) = quantified.next().filter(|_| quantified.next().is_none())?;
+        Some((place, length.max.filter(|max| *max > COUNTED_MAX && *max > length.min)?))
+    }
+
+    fn bounds(&self, part: usize) -> Option<Length> {
+        Some(match self.parts.get(part)?.quantifier {
+            Some(length) if self.loose_bound().is_some() => Length { max: None, ..length },
+            length => length.unwrap_or(Length { min: 1, max: Some(1) }),
+        })
     }
 }
 
@@ -98,7 +110,7 @@ impl Searching {
             match (self.ends.pop_front(), self.graph.horizon()) {
                 (Some(end), _) => {
                     self.select(end, self.graph.states[end].distance, search.selector.count, search, session)
-                        .await?
+                        .await?;
                 }
                 (None, Some(_)) => self.expand(search, session).await?,
                 (None, None) => return Ok(None),
@@ -110,6 +122,11 @@ impl Searching {
             && let Some(segments) = trails.next(&self.graph, &session.run.meter)?
         {
             session.run.meter.tick(segments.len() * ROW_WORK)?;
+            if let Some((part, max)) = search.loose_bound()
+                && segments.iter().filter(|segment| segment.part == part).count() as u64 > max
+            {
+                return Ok((!search.has_one_end).then(Vec::new));
+            }
             let mut filter = Pipeline::new(
                 &search.filter,
                 self.place_of(search, search.parts.len()),
@@ -159,7 +176,7 @@ impl Searching {
         for id in self.graph.pop_nearest() {
             session.run.meter.tick(ROW_WORK)?;
             let ((part, count), node) = (self.graph.states[id].position, self.graph.states[id].node.id);
-            let Some(Length { min, max }) = search.parts.get(part).map(PathPart::bounds) else {
+            let Some(Length { min, max }) = search.bounds(part) else {
                 self.ends.push_back(id);
                 continue;
             };

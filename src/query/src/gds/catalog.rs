@@ -12,7 +12,7 @@ use crate::{DateTime, Error, Failure, Map, Value, excerpt};
 
 /// Of one user's definitions. The register travels whole, and has room for four times as much.
 const USER_BYTES_MAX: usize = 256 << 10;
-/// How long after its last change a named graph holds history back. Readers can create one, and must not defeat the retention.
+/// How far beyond the retention period a named graph holds history. Readers can create one, and must not defeat the retention.
 const HOLD_MICROS: u64 = 7 * 86_400 * 1_000_000;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -27,7 +27,6 @@ pub(super) struct Definition {
     pub(super) owner: String,
     pub(super) name: Name,
     pub(super) timestamp: u64,
-    pub(super) held_until: u64,
     pub(super) source: Source,
     pub(super) steps: Vec<Step>,
     /// Of the graph after the last step.
@@ -52,6 +51,22 @@ pub(super) enum SourceKind {
     Queries(Vec<Value>),
     /// A statement with the aggregate `gds.graph.project`.
     Statement { text: Name, parameters: Map },
+}
+
+impl SourceKind {
+    fn has_entities(&self) -> bool {
+        fn has_entity(value: &Value) -> bool {
+            match value {
+                Value::List(items) => items.iter().any(has_entity),
+                Value::Map(entries) => entries.values().any(has_entity),
+                _ => matches!(value, Value::Node(_) | Value::Relationship(_) | Value::Path(_)),
+            }
+        }
+        match self {
+            Self::Native(arguments) | Self::Queries(arguments) => arguments.iter().any(has_entity),
+            Self::Statement { parameters, .. } => parameters.values().any(has_entity),
+        }
+    }
 }
 
 /// A call that has changed the graph.
@@ -116,12 +131,13 @@ impl Catalog {
     }
 
     /// The lowest timestamp that must stay readable.
-    pub fn oldest_held(&self, now: u64) -> Option<u64> {
-        self.definitions.values().filter(|graph| graph.held_until > now).map(|graph| graph.timestamp).min()
+    pub fn oldest_held(&self, now: u64, period: u64) -> Option<u64> {
+        let floor = now.saturating_sub(period).saturating_sub(HOLD_MICROS);
+        self.definitions.values().map(|graph| graph.timestamp).filter(|timestamp| *timestamp >= floor).min()
     }
 
     /// Returns false, and changes nothing, if the change rests on an earlier state. After an error the catalog is to be dropped.
-    pub fn apply(&mut self, change: &CatalogChange, horizon: u64, now: u64) -> Result<bool, Failure> {
+    pub fn apply(&mut self, change: &CatalogChange, horizon: u64) -> Result<bool, Failure> {
         let definition = match &change.0 {
             Change::Drop(id) => return Ok(self.definitions.remove(id).is_some()),
             Change::Create(new) if new.timestamp < horizon => {
@@ -130,16 +146,16 @@ impl Catalog {
                         .into(),
                 ));
             }
+            Change::Create(new) if new.source.kind.has_entities() => {
+                return Err(refusal("The parameters of a projection are stored, beyond the reach of erasure: pass ids instead of nodes, relationships or paths".into()));
+            }
             Change::Create(new) => self.check_name(&new.owner, &new.name).map(|()| new)?,
             Change::Append(new) => match self.definitions.get(&new.id) {
                 Some(old) if old.steps.len() + 1 == new.steps.len() => new,
                 _ => return Ok(false),
             },
         };
-        self.definitions.insert(
-            definition.id,
-            Definition { held_until: now.saturating_add(HOLD_MICROS), ..definition.clone() },
-        );
+        self.definitions.insert(definition.id, definition.clone());
         let own = Vec::from_iter(self.definitions.values().filter(|other| other.owner == definition.owner));
         if postcard::to_allocvec(&own).expect("plain data always encodes").len() > USER_BYTES_MAX {
             return Err(refusal(format!(
@@ -200,7 +216,6 @@ mod tests {
             owner: owner.into(),
             name: "g".into(),
             timestamp: 100 + id,
-            held_until: 0,
             source: Source {
                 kind: SourceKind::Native(Vec::new()),
                 now: crate::Context::default().now,
@@ -227,7 +242,7 @@ mod tests {
             (Change::Drop(1), Some(false)),
         ] {
             let change = CatalogChange(change);
-            assert_eq!(catalog.apply(&change, 0, 200).ok(), expected, "{change:?}");
+            assert_eq!(catalog.apply(&change, 0).ok(), expected, "{change:?}");
         }
     }
 
@@ -235,9 +250,9 @@ mod tests {
     fn a_graph_holds_its_snapshot_for_a_time_and_ends_with_it() {
         let (mut catalog, create) =
             (Catalog::default(), CatalogChange(Change::Create(definition(1, "ann", 0))));
-        assert!(catalog.apply(&create, 102, 200).is_err());
-        assert_eq!(catalog.apply(&create, 101, 200), Ok(true));
-        assert_eq!([199, 200].map(|now| catalog.oldest_held(now + HOLD_MICROS)), [Some(101), None]);
+        assert!(catalog.apply(&create, 102).is_err());
+        assert_eq!(catalog.apply(&create, 101), Ok(true));
+        assert_eq!([151, 152].map(|now| catalog.oldest_held(now + HOLD_MICROS, 50)), [Some(101), None]);
         assert_eq!(
             [101, 102].map(|horizon| Catalog::decode(&catalog.encode(), horizon).unwrap().contains(1)),
             [true, false]

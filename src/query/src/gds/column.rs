@@ -50,10 +50,10 @@ impl Column {
             (Self::Integers(all), _) => put(all, node, integer(value)?, NO_INTEGER),
             (Self::Floats(all), _) => put(all, node, as_float(value)?, f64::NAN),
             (Self::IntegerLists(all), Value::List(items)) => {
-                put(all, node, Some(items.iter().map(integer).collect::<Option<_>>()?), None)
+                put(all, node, Some(items.iter().map(integer).collect::<Option<_>>()?), None);
             }
             (Self::FloatLists(all), Value::List(items)) => {
-                put(all, node, Some(items.iter().map(as_float).collect::<Option<_>>()?), None)
+                put(all, node, Some(items.iter().map(as_float).collect::<Option<_>>()?), None);
             }
             _ => return None,
         }
@@ -124,7 +124,7 @@ impl Hash for Column {
             Self::Floats(all) => hash_floats(all, hasher),
             Self::IntegerLists(all) => all.hash(hasher),
             Self::FloatLists(all) => {
-                all.iter().for_each(|own| hash_floats(own.as_deref().unwrap_or_default(), hasher))
+                all.iter().for_each(|own| hash_floats(own.as_deref().unwrap_or_default(), hasher));
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Lists and drops named graphs, and lists running algorithms.
 
+use std::collections::BTreeMap;
+
 use super::{
     JobInfo,
     catalog::{Change, Definition},
@@ -48,23 +50,35 @@ pub(super) async fn exists(call: Call<'_>, session: &mut DynContext<'_>) -> Answ
 }
 
 pub(super) async fn drop(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
-    let name = call.text(0)?;
+    let names = if let Value::List(names) = &call.arguments[0] { &names[..] } else { &call.arguments[..1] };
     if optional(&call, 2)
         .is_some_and(|database| !database.eq_ignore_ascii_case(&session.run.context.database))
     {
         return Err(failed("gds.graph.drop works in its own database: put USE before it"));
     }
-    let view = session.host()?.catalog().await?;
-    if let Some(definition) = view.find(name, optional(&call, 3))?
-        && resolver::change(Change::Drop(definition.id), session).await?
-    {
-        return rows([row(call, definition, Fields::new(), session)]);
+    let (view, mut found, mut dropped) = (session.host()?.catalog().await?, BTreeMap::new(), Vec::new());
+    let must_exist = call.arguments[1] != Value::Boolean(false);
+    for name in names {
+        let Value::String(name) = name else {
+            return Err(failed("graphName is a string or a list of strings"));
+        };
+        match view.find(name, optional(&call, 3))? {
+            None if must_exist => return Err(resolver::not_found(name, session)),
+            definition => found.extend(definition.map(|definition| (name, definition))),
+        }
     }
-    if call.arguments[1] == Value::Boolean(false) {
-        rows([])
-    } else {
-        Err(resolver::not_found(name, session))
+    for (name, definition) in found {
+        if resolver::change(Change::Drop(definition.id), session).await? {
+            dropped.push(row(call, definition, Fields::new(), session));
+        } else if must_exist {
+            return Err(resolver::not_found(name, session));
+        }
     }
+    rows(dropped)
+}
+
+pub(super) async fn system_info(_: Call<'_>, _: &mut DynContext<'_>) -> Answer {
+    rows([["gdsVersion", super::VERSION], ["gdsEdition", "Unlicensed"]].map(|row| row.map(text).to_vec()))
 }
 
 /// `fields` come before those of the definition.
@@ -87,9 +101,6 @@ fn row<'a>(
 
 /// The jobs of all nodes, as far as `SHOW TRANSACTIONS` shows them to the user.
 pub(super) async fn progress(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
-    if call.arguments[1] == Value::Boolean(true) {
-        return Err(failed("Completed jobs are not kept: leave out showCompleted"));
-    }
     let transactions = session.graph.transactions().await?;
     let row = |transaction: &TransactionInfo| {
         let Value::Map(job) = transaction.metadata.get(JobInfo::METADATA_KEY)? else { return None };

@@ -114,9 +114,9 @@ fn of_catalog() -> Vec<Procedure> {
         ),
         procedure(
             &format!(
-                "gds.graph.drop(graphName :: STRING, failIfMissing = true :: BOOLEAN, dbName = '' :: STRING, username = '' :: STRING) :: ({LISTED})"
+                "gds.graph.drop(graphName :: ANY, failIfMissing = true :: BOOLEAN, dbName = '' :: STRING, username = '' :: STRING) :: ({LISTED})"
             ),
-            "Removes a named graph from all nodes.",
+            "Removes a named graph, or a list of them, from all nodes.",
             Effect::Irreversible,
             handler!(listing::drop),
         ),
@@ -124,9 +124,15 @@ fn of_catalog() -> Vec<Procedure> {
             "gds.listProgress(jobId = '' :: STRING, showCompleted = false :: BOOLEAN) :: (username :: STRING, jobId :: STRING, \
              taskName :: STRING, progress :: STRING, progressBar :: STRING, status :: STRING, timeStarted :: ANY, elapsedTime :: STRING, \
              transactionId :: STRING)",
-            "The algorithms that are running on any node.",
+            "The algorithms that are running on any node. Completed jobs expire at once.",
             Effect::Read,
             handler!(listing::progress),
+        ),
+        procedure(
+            "gds.debug.sysInfo() :: (key :: STRING, value :: ANY)",
+            "The version and edition of GDS that clients may assume.",
+            Effect::Read,
+            handler!(listing::system_info),
         ),
     ]
 }

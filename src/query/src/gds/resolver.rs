@@ -186,7 +186,6 @@ pub(super) async fn create(
         owner: view.user,
         name: name.into(),
         timestamp,
-        held_until: 0,
         source: Source { kind, now: context.now.clone(), seed: context.seed },
         steps: Vec::new(),
         digest: 0,

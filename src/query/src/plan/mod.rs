@@ -41,7 +41,7 @@ pub(crate) use self::{
         Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search, narrow,
         plan_for_projection, properties_read, push_down,
     },
-    paging::{order_pages, saturating_sum},
+    paging::{order_first_page, order_pages, saturating_sum},
     path_search::{PathPart, PathSearch, Repetition},
     pattern::{
         Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,

@@ -6,7 +6,7 @@ use super::{Expr, Names, Operator, Pattern, Plan, RowOrder, Slot, SortKey, live_
 use crate::{
     Value,
     eval::AggregateKind,
-    parser::ast::{Arithmetic, Comparison},
+    parser::ast::{Arithmetic, Comparison, Selector},
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -14,6 +14,8 @@ enum Order {
     OneRow,
     /// Any, as a pattern has found the rows.
     Arbitrary,
+    /// Likewise, and there may be too many to sort unless the statement says so.
+    Unbounded,
     /// The same in every run, though later patterns need not keep it.
     Repeatable,
     /// The same in every run, and promised to the user.
@@ -23,6 +25,31 @@ enum Order {
 /// `width` bounds the plan's slots.
 pub(crate) fn order_pages(plan: &mut Plan, width: usize, columns: usize) {
     Pager { width, columns, is_output_paged: false }.rewrite(plan);
+}
+
+/// A first page often has a `LIMIT` alone, which must still stop early. So it is sorted like the later pages only where that is cheap: on
+/// the projection, for at most one hop, and among this many further rows.
+const FIRST_PAGE_ROWS: i64 = 10_000;
+
+pub(crate) fn order_first_page(plan: &mut Plan, width: usize, columns: usize) {
+    let Some(Operator::Match(pattern)) = plan.first() else { return };
+    let is_short = matches!((&pattern.nodes[..], &pattern.relationships[..]), ([_], []) | (_, [_]))
+        && pattern.nodes.len() <= 2
+        && pattern.subqueries.is_empty()
+        && pattern.relationships.iter().all(|edge| edge.length.is_none());
+    let found = 1 + plan[1..].iter().take_while(|next| matches!(next, Operator::Project { .. })).count();
+    let place = found + plan[found..].iter().map_while(first_computed).count();
+    let Some(Operator::Limit { count, exhausts: false }) = plan.get(place) else { return };
+    let is_page = matches!(count, Expr::Parameter(_) | Expr::Constant(Value::Integer(2..)));
+    if !is_short || !is_page || plan.iter().any(Operator::writes) {
+        return;
+    }
+    let keys = Pager { width, columns, is_output_paged: false }.tie_breakers(plan, place);
+    if !keys.is_empty() {
+        let rows = saturating_sum(count, &Expr::Constant(Value::Integer(FIRST_PAGE_ROWS)));
+        let sort = Operator::Sort { keys, limit: Some(count.clone()) };
+        plan.splice(found..found, [Operator::Limit { count: rows, exhausts: false }, sort]);
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -48,8 +75,7 @@ impl Pager {
                 }
                 order = Order::Promised;
             }
-            // A first page often has a `LIMIT` alone.
-            if order == Order::Arbitrary
+            if matches!(order, Order::Arbitrary | Order::Unbounded)
                 && matches!(&plan[place], Operator::Sort { limit, .. } if is_paged || limit.is_some())
             {
                 let mut ties = self.tie_breakers(plan, place);
@@ -59,7 +85,12 @@ impl Pager {
                 }
             }
             skips -= usize::from(matches!(plan[place], Operator::Skip(_)));
-            order = self.operator(&mut plan[place], order, is_paged);
+            // A stable sort of promised rows has no tie-breakers on its first page, so the later ones have none either.
+            let is_sorted_later = is_paged
+                && order == Order::Promised
+                && (plan[place..].iter().take_while(|later| !matches!(later, Operator::Skip(_))))
+                    .any(|later| matches!(later, Operator::Sort { .. }));
+            order = self.operator(&mut plan[place], order, is_paged && !is_sorted_later);
             place += 1;
         }
         if self.is_output_paged && order == Order::Arbitrary {
@@ -85,7 +116,9 @@ impl Pager {
             }
             Operator::PathSearch(search) => search.outputs().collect(),
             Operator::Aggregate { keys, .. } if keys.is_empty() => return Order::OneRow,
-            Operator::Aggregate { .. } if input == Order::Arbitrary => return Order::Repeatable,
+            Operator::Aggregate { .. } if matches!(input, Order::Arbitrary | Order::Unbounded) => {
+                return Order::Repeatable;
+            }
             Operator::Sort { .. }
             | Operator::Unwind { .. }
             | Operator::LoadCsv(_)
@@ -97,10 +130,17 @@ impl Pager {
             _ => return input,
         };
         if input != Order::Promised {
-            return Order::Arbitrary;
+            return if input == Order::Unbounded || is_unbounded(operator) {
+                Order::Unbounded
+            } else {
+                Order::Arbitrary
+            };
         }
         // The matches of each input row are sorted apart.
-        if is_paged && let Some(sort) = sort_by(found.iter().copied()) {
+        if is_paged
+            && !is_unbounded(operator)
+            && let Some(sort) = sort_by(found.iter().copied())
+        {
             let result = Operator::Project {
                 keep: 0,
                 items: found.iter().copied().map(Expr::Slot).collect(),
@@ -121,15 +161,32 @@ impl Pager {
 
     /// The keys for a sort at a place. What was just computed from other slots is left out, and may then be computed for one page only.
     fn tie_breakers(self, plan: &[Operator], place: usize) -> Vec<SortKey> {
-        let computed = Vec::from_iter(plan[..place].iter().rev().map_while(|operator| match operator {
-            Operator::Extend(values) => values.iter().map(|value| value.0).min(),
-            Operator::Rollup { slot, .. }
-            | Operator::NumericId { slot, .. }
-            | Operator::FindEndpoint { slot, .. } => Some(*slot),
-            _ => None,
-        }));
+        let computed = Vec::from_iter(plan[..place].iter().rev().map_while(first_computed));
         let width = computed.iter().copied().fold(self.width, usize::min);
         ascending(live_slots(&plan[place - computed.len()..], width, self.columns))
+    }
+}
+
+/// The first slot of an operator that only adds values to each row.
+fn first_computed(operator: &Operator) -> Option<Slot> {
+    match operator {
+        Operator::Extend(values) => values.iter().map(|value| value.0).min(),
+        Operator::Rollup { slot, .. }
+        | Operator::NumericId { slot, .. }
+        | Operator::FindEndpoint { slot, .. } => Some(*slot),
+        _ => None,
+    }
+}
+
+/// Whether it enumerates paths of any length.
+fn is_unbounded(operator: &Operator) -> bool {
+    match operator {
+        Operator::Match(pattern) => (pattern.relationships.iter())
+            .any(|edge| edge.shortest.is_none() && edge.length.is_some_and(|length| length.max.is_none())),
+        Operator::Call { repetition: Some(repetition), .. } => repetition.length.max.is_none(),
+        Operator::PathSearch(search) => search.selector == Selector::ALL,
+        Operator::Optional { plan, .. } => plan.iter().any(is_unbounded),
+        _ => false,
     }
 }
 

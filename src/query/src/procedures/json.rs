@@ -75,7 +75,7 @@ async fn read(url: &str, session: &mut DynContext<'_>) -> Result<Documents, Erro
         // An array of objects is a row for each.
         match serde_json::from_str::<Vec<&RawValue>>(document.get()) {
             Ok(items) if items.iter().all(|item| item.get().starts_with('{')) => {
-                rows.extend(items.into_iter().map(range))
+                rows.extend(items.into_iter().map(range));
             }
             Err(_) if !document.get().starts_with('{') => {
                 return Err(invalid(&"a document is no object or array"));

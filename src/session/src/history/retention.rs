@@ -80,8 +80,11 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
             advanced = Instant::now();
             let advancing = manager.change_retention(|retention, now| {
                 // The registers have one version, so this change fails if a graph is created meanwhile.
-                let held =
-                    manager.named_graphs()?.oldest_held(now.0).map(Timestamp).filter(|_| !mutant!(M461));
+                let held = manager
+                    .named_graphs()?
+                    .oldest_held(now.0, retention.period.unwrap_or(u64::MAX))
+                    .map(Timestamp)
+                    .filter(|_| !mutant!(M461));
                 retention.advance_up_to(held, now, &manager.router.handle.database.anchors());
                 Ok(())
             });

@@ -65,8 +65,7 @@ impl ProcedureHost for Transaction {
             // This reads the version that is compared, or a later one, with which the change fails.
             let changing = manager.registers.change_register(Register::NamedGraphs, |_| {
                 let mut catalog = manager.named_graphs()?;
-                let is_made =
-                    catalog.apply(change, manager.retention()?.horizon().0, manager.router.known().0);
+                let is_made = catalog.apply(change, manager.retention()?.horizon().0);
                 Ok(is_made
                     .map_err(|why| cluster_error(refusal.insert(why).clone()))?
                     .then(|| catalog.encode()))

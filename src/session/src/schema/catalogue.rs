@@ -15,7 +15,7 @@ use kotoba_consensus::{
 use kotoba_graph::mvcc::ReadOp;
 use kotoba_isolation::{
     constraints::{
-        catalogue::{Catalogue, Rule},
+        catalogue::{Catalogue, Rule, needs_level_10},
         change::{self, SchemaEnvironment},
         schema_history::SchemaHistory,
     },
@@ -128,6 +128,10 @@ impl TransactionManager {
         if_missing: bool,
     ) -> Result<bool, Failure> {
         self.require_change_rows(&format!("{} indexes", index.kind.name()))?;
+        if needs_level_10(&index) && self.router.handle.shared.level() < FeatureLevel::COMMIT_IDS {
+            let message = "The analyzer cjk needs feature level 10: upgrade all members".into();
+            return Err(Failure { code: Error::SEMANTIC, message });
+        }
         let mut is_needed = Ok(false);
         let changing = self.record_and_change(|catalogue| {
             is_needed = index.is_needed(

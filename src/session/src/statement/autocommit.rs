@@ -106,7 +106,9 @@ impl TransactionManager {
         if has_batches {
             activity.checkpoint(Step::Irreversible)?;
         }
-        let explain = |error| if has_batches { activity.after_batches(error) } else { error };
+        let explain = |error| {
+            if has_batches { activity.after_batches(error) } else { activity.after_side_batches(error) }
+        };
         let (mut age, mut first_retry) = (None, None);
         loop {
             let mut transaction = self.begin_on(activity, terms, age).await?;

@@ -388,6 +388,16 @@ impl Activity {
         self.abort.get().map_or(error, |reason| reason.batch_failure().into())
     }
 
+    /// Keeps drivers from repeating the batches that a procedure has committed.
+    pub(crate) fn after_side_batches(&self, error: Error) -> Error {
+        if !self.has_side_batches.load(Relaxed) || !error.code.starts_with("Neo.TransientError") {
+            return error;
+        }
+        let message =
+            format!("The batches that were committed stay, and the rest has failed: {}", error.message);
+        Failure { code: Error::DATABASE, message }.into()
+    }
+
     /// Precedes an effect that no rollback undoes.
     pub(crate) fn begin_effect(&self) -> Result<(), Failure> {
         self.checkpoint(Step::Irreversible).map(|()| self.has_effect.store(true, Relaxed))

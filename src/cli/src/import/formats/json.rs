@@ -10,6 +10,8 @@ use serde_json::{Map, Value as Json, value::RawValue};
 use super::{
     Content, Load, Options, Shape,
     cells::{self, is_direction},
+    dates,
+    survey::shell_word,
 };
 use crate::files::{text::Text, wrong};
 
@@ -200,6 +202,7 @@ fn object(
     {
         fields = std::mem::take(data);
     }
+    notice_dates(&fields, number, options, load);
     let only = |names: &[&str]| fields.keys().all(|name| names.contains(&name.as_str()));
     match fields.get("type").and_then(Json::as_str) {
         Some("node") if only(&["type", "id", "labels", "properties", "types"]) => {
@@ -273,6 +276,22 @@ fn object(
         (None, None) => Err(wrong(format!(
             "neither \"node\" nor \"edge\" among {names:?}: name the key with --key, or the ends with --from and --to"
         ))),
+    }
+}
+
+/// JSON has no dates, so other programs write them as texts.
+fn notice_dates(fields: &Fields, number: u64, options: &Options, load: &mut Load) {
+    for (name, value) in fields.get("properties").and_then(Json::as_object).unwrap_or(fields) {
+        if let Some((kind, is_ambiguous)) = value.as_str().and_then(dates::type_of)
+            && fields.get("types").and_then(|types| types.get(name)).is_none()
+            && options.column_types.iter().all(|(declared, _)| declared != name)
+            && load.is_first_date(name)
+        {
+            let flag = shell_word(&format!("{name}:{kind}"));
+            let order = if is_ambiguous { " with --date-order dmy or mdy" } else { "" };
+            let next = format!("--column-type {flag}{order} reads dates");
+            load.notice(Some(number), format_args!("{value} in {name:?} stays a text: {next}"));
+        }
     }
 }
 

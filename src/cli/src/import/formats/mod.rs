@@ -253,7 +253,7 @@ impl Options {
         self.met.set(Some(std::array::from_fn(|nth| met[nth] || before[nth])));
         let key = find(&self.key, &["id", "key", "~id", "_id", "_key"]);
         let from = find(&self.from, &["source", "from", "src", "source_id", "from_id", "~from", "_from"]);
-        let to = find(&self.to, &["target", "to", "dst", "target_id", "to_id", "~to", "_to"]);
+        let to = find(&self.to, &["target", "to", "dst", "dest", "target_id", "to_id", "~to", "_to"]);
         // What is named on the command line comes before what is usual.
         let is_node = key.is_some() && self.key.is_some() && self.from.is_none();
         match from.zip(to) {

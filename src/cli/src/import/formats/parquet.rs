@@ -206,11 +206,7 @@ fn infinity(is_negative: bool) -> Value {
 fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, String> {
     let logical = schema.get_basic_info().logical_type_ref();
     let inexact = |digits: String| if is_declared { Ok(Value::String(digits.into())) } else { Err(digits) };
-    // Maps hold no temporal values.
-    let member = |field: &Field, schema: &Schema| {
-        let value = value(field, schema, is_declared)?;
-        Ok::<_, String>(temporal::to_text(&value).map_or(value, |text| Value::String(text.into())))
-    };
+    let member = |field: &Field, schema: &Schema| value(field, schema, is_declared).map(|it| map_member(&it));
     let timestamp = |count: i64, per_second: i64| {
         if count.checked_abs() == Some(i64::MAX) {
             return infinity(count < 0);
@@ -302,6 +298,15 @@ fn value(field: &Field, schema: &Schema, is_declared: bool) -> Result<Value, Str
             Value::Map(Arc::new(members.collect::<Result<_, String>>()?))
         }
     })
+}
+
+/// Stored maps hold temporal values and non-finite floats as text.
+fn map_member(value: &Value) -> Value {
+    match value {
+        Value::List(items) => Value::List(Arc::new(items.iter().map(map_member).collect())),
+        Value::Float(number) if !number.is_finite() => Value::String(number.to_string().into()),
+        _ => temporal::to_text(value).map_or_else(|| value.clone(), |text| Value::String(text.into())),
+    }
 }
 
 /// The library's text of a value. It has none for some, such as a date that is out of range.

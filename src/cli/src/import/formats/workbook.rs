@@ -1,6 +1,7 @@
 //! Excel workbooks (xlsx): each visible sheet with a header is a table.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt::Display,
     fs::File,
     io::{self, BufReader, Read as _},
@@ -30,6 +31,8 @@ const EXACT_MAX: f64 = 9e15;
 /// The serial days of the years 1 to 9999, counted from 1900. The epoch of 1904 is so many days later.
 const DAYS: Range<f64> = -693_593.0..2_958_466.0;
 const DAYS_TO_1904: f64 = 1462.0;
+/// Beside times of day, fewer serial days are hours rather than dates.
+const CLOCK_DAYS_MAX: f64 = 32.0;
 /// A whole number of the calendar's cycles, in years and in days.
 const CYCLES: (u16, f64) = (2000, 730_485.0);
 
@@ -63,7 +66,7 @@ pub(super) fn read(file: &File, name: &str, options: &Options, load: &mut Load) 
             continue;
         }
         let within = || at(format!("sheet {sheet:?}"));
-        let mut rows = spool(&mut workbook, sheet, load).map_err(within())?;
+        let mut rows = spool(&mut workbook, sheet, &BTreeSet::new(), load).map_err(within())?;
         let first =
             rows.read()?.take(header::SAMPLE_ROWS).map(|row| row.map(|(line, cells)| Row::new(line, cells)));
         let first = first.collect::<Result<Vec<_>, _>>()?;
@@ -110,14 +113,24 @@ fn check_expansion(file: &File, options: &Options) -> Result<(), ClusterError> {
 fn spool(
     workbook: &mut Workbook<'_>,
     sheet: &str,
+    duration_columns: &BTreeSet<usize>,
     load: &mut Load,
 ) -> Result<Spool<(u64, Vec<Cell>)>, ClusterError> {
     let is_1904 = workbook.has_1904_epoch();
     let mut reader = contain(|| workbook.worksheet_cells_reader(sheet)).map_err(damaged)?;
     let (mut rows, mut row) = (Spool::new()?, (0, Vec::new()));
+    let mut serial_ranges = BTreeMap::new();
     while let Some(found) = contain(|| reader.next_cell_with_formula()).map_err(damaged)? {
         let (line, column) = (u64::from(found.pos.0) + 1, found.pos.1 as usize);
-        let (text, kind) = cell(&found.value, is_1904);
+        let (text, kind) = match &found.value {
+            DataRef::DateTime(value) if duration_columns.contains(&column) => duration(value),
+            DataRef::DateTime(value) if !value.is_duration() => {
+                let (min, max) = serial_ranges.entry(column).or_insert((f64::MAX, f64::MIN));
+                (*min, *max) = (value.as_f64().min(*min), value.as_f64().max(*max));
+                temporal(value, is_1904)
+            }
+            other => cell(other, is_1904),
+        };
         if found.formula.is_some() && found.value == DataRef::Empty {
             load.notice_once("formulas without a saved result are left out: open the workbook in a spreadsheet, and save it");
         }
@@ -139,7 +152,14 @@ fn spool(
     if !row.1.is_empty() {
         rows.push(&row)?;
     }
-    Ok(rows)
+    drop(reader);
+    // The library reports one format for dates and times, so 24:00 looks like the first day of the epoch.
+    serial_ranges.retain(|_, (min, max)| (0.0..1.0).contains(min) && (1.0..CLOCK_DAYS_MAX).contains(max));
+    if serial_ranges.is_empty() {
+        return Ok(rows);
+    }
+    load.notice_once("a column of times that reach 24:00 is read as durations");
+    spool(workbook, sheet, &serial_ranges.into_keys().collect(), load)
 }
 
 /// A cell as a CSV file would have it. Of a formula that is its last result.
@@ -166,10 +186,14 @@ fn cell(data: &DataRef<'_>, is_1904: bool) -> (String, CellKind) {
     }
 }
 
+fn duration(value: &ExcelDateTime) -> (String, CellKind) {
+    (format!("PT{:.3}S", value.as_f64() * 86_400.0), CellKind::Duration)
+}
+
 /// Excel stores days since its epoch, and a time of day as less than one.
 fn temporal(value: &ExcelDateTime, is_1904: bool) -> (String, CellKind) {
     if value.is_duration() {
-        return (format!("PT{:.3}S", value.as_f64() * 86_400.0), CellKind::Duration);
+        return duration(value);
     }
     let days = value.as_f64();
     if !DAYS.contains(&(days + if is_1904 { DAYS_TO_1904 } else { 0.0 })) {

@@ -194,6 +194,9 @@ fn json_of_other_tools_is_read_or_named() {
     refused("g.json", r#"{"id":1,"label":"a","outE":{"k":[]}}"#, "GraphSON");
     let point = r#"{"type":"node","id":"0","properties":{"at":{"crs":"wgs-84","latitude":1.5,"longitude":2.5,"height":null}}}"#;
     check("g.json", point, r#"0 {"at":[4326,2.5,1.5]} point"#, &[]);
+    let date = r#"{"type":"node","id":"0","properties":{"built":"2001-03-01"}}"#;
+    check("g.json", date, r#"0 {"built":"2001-03-01"}"#, &["--column-type built:date"]);
+    refused("neo4j.dump", b"DZV1\x28\xb5\x2f\xfd", "a dump of Neo4j");
 }
 
 #[test]
@@ -311,6 +314,12 @@ fn a_workbook_keeps_the_types_of_its_cells() {
     refused("w.xlsx --sheet notes", &file, "--key");
     refused("w.xlsx --sheet x", &file, r#"the sheets are ["notes", "n", "e"]"#);
     refused("w.xlsx --max-unpacked 500", &file, "--max-unpacked");
+}
+
+#[test]
+fn times_of_a_workbook_that_reach_midnight_are_durations() {
+    let nodes = r#"1 {"at":"PT24H","id":1} duration | 2 {"at":"PT18H","id":2} duration"#;
+    check("w.xlsx", workbook(&[("n", "'id 'at\n1 @1\n2 @0.75")]), nodes, &["read as durations"]);
 }
 
 #[test]

@@ -43,3 +43,9 @@ fn a_page_that_declares_more_than_the_footer_counts_against_the_limit() {
     refused("t", [&file[..7], b"\xfe\xff\xff\xff\x07", &file[8..]].concat(), "--max-unpacked");
     refused("t --max-unpacked 20", file, "--max-unpacked");
 }
+
+#[test]
+fn nested_values_may_be_null_temporal_or_nan() {
+    let node = r#"1 {"a":["2020-01-02",null],"b":{"days":["2020-01-02"],"score":"NaN"},"id":1} date"#;
+    check("t", include_bytes!("parquet/nested.parquet"), node, &[]);
+}

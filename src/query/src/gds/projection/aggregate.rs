@@ -114,7 +114,7 @@ fn build(
         meter.tick(32)?;
         match items_of(&row) {
             [Value::String(own), source, target, data, _] if own == name => {
-                add_row(&mut builder, [source, target], data, &undirected)?
+                add_row(&mut builder, [source, target], data, &undirected)?;
             }
             _ => {
                 return Err(failed(

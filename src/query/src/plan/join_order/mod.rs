@@ -196,21 +196,20 @@ impl<'a> Solver<'a> {
 
     /// Gives a missing node the equalities whose values are known. One between two missing nodes goes to the later.
     fn sort_equalities(&mut self) {
+        // The value of a seek has no row to defer its error with, and a connected pattern needs no second seek.
+        let is_connected = self.pattern.relationships.len() + 1 >= self.pattern.nodes.len()
+            && self.pattern.relationships.iter().all(|edge| edge.shortest.is_none());
         for condition in std::mem::take(&mut self.pattern.conditions) {
-            let usable =
-                |own: &Predicate<'_>| own.test == Test::Equal && own.is_whole && self.is_ready(own.value);
+            let usable = |own: &Predicate<'_>| {
+                own.test == Test::Equal
+                    && own.is_whole
+                    && self.is_ready(own.value)
+                    && !(is_connected && own.value.may_fail_on(&self.entities))
+            };
             let mut predicates = Predicate::all_of(&condition).into_iter().filter(usable);
             match predicates.find_map(|own| Some((self.missing_node(own.slot)?, own))) {
                 Some((node, own)) => {
-                    // The value of a seek has no row to defer its error with, so it finds nothing instead.
-                    let is_early =
-                        !self.pattern.relationships.is_empty() && own.value.may_fail_on(&self.entities);
-                    let value = if is_early {
-                        Expr::Speculative(own.value.clone().into(), None)
-                    } else {
-                        own.value.clone()
-                    };
-                    self.pattern.nodes[node].equal.push((Arc::clone(own.property), value));
+                    self.pattern.nodes[node].equal.push((Arc::clone(own.property), own.value.clone()));
                 }
                 None => self.pattern.conditions.push(condition),
             }

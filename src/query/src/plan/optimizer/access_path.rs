@@ -222,9 +222,12 @@ impl AccessPaths<'_> {
 
 /// A hash join on an equality of any expressions, or else the plain scan.
 fn hash_join(scan: Scan, conditions: &mut Vec<Expr>, is_ready: &dyn Fn(&Expr) -> bool) -> Projected {
+    // The key is evaluated for all entities, so no earlier condition on them alone may be its guard.
+    let guards_nothing = |condition: &Expr| !condition.slots().iter().all(|slot| *slot == scan.slot);
     for place in 0..conditions.len() {
         if let Some((key, value)) = conditions[place].as_join_key(scan.slot)
             && is_ready(value)
+            && (conditions[..place].iter().all(guards_nothing) || key.cannot_fail(&|slot| slot == scan.slot))
         {
             // Both sides are evaluated before what may guard them. Where one then fails, it matches nothing.
             let is_early = place > 0 || matches!(conditions[place], Expr::Speculative(..));

@@ -29,11 +29,11 @@ fn mark(plan: &mut [Operator], outer: &[&[Operator]], is_test: bool) {
                 mark(plan, &[], false);
             }
             Operator::Ordered { plan, .. } | Operator::Optional { plan, .. } => {
-                mark(plan, &[&[&*later], outer].concat(), is_test)
+                mark(plan, &[&[&*later], outer].concat(), is_test);
             }
             // Its last operator is a `LIMIT 1`.
             Operator::Rollup { plan, kind: Rollup::Exists, .. } => {
-                plan.split_last_mut().into_iter().for_each(|(_, plan)| mark(plan, &[], true))
+                plan.split_last_mut().into_iter().for_each(|(_, plan)| mark(plan, &[], true));
             }
             operator => operator.plans_mut().into_iter().for_each(|plan| mark(plan, &[], false)),
         }

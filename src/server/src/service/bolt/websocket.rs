@@ -80,7 +80,8 @@ impl AsyncRead for Payloads {
             match ready!(self.messages.poll_next_unpin(context)).transpose().map_err(io::Error::other)? {
                 Some(Message::Binary(payload)) => self.unread = payload,
                 Some(Message::Text(_)) => return Poll::Ready(Err(io::ErrorKind::InvalidData.into())),
-                Some(Message::Close(_)) | None => break,
+                None => break,
+                // The next poll answers a close frame, and ends the stream.
                 Some(_) => {}
             }
         }
