@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import igraph
-import networkit as nk
+import igraph  # type: ignore[import-not-found]
+import networkit as nk  # type: ignore[import-not-found]
 import numpy as np
-import psutil
+import psutil  # type: ignore[import-untyped]
 
 ROOT = Path(__file__).resolve().parents[2]
 KERNELS = ["cargo", "run", "--release", "--quiet", "-p", "kotoba-db-cluster-algorithms", "--example", "kernels"]
