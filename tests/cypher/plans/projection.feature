@@ -56,7 +56,7 @@ Feature: Plans on a projection
       """
       NodeIndexSeekByRange (p:Person) WHERE p.age >= 3 ORDER BY p.age DESC in the projection ⇒ p ≈ 20
       Filter p.age > 3 ⇒ p ≈ 20
-      Top p.age DESC ⇒ p ≈ 2
+      Top p.age DESC, p ⇒ p ≈ 2
       Limit 2 ⇒ p ≈ 2
       Projection p.age ⇒ p, `p.age` ≈ 2
       Projection `p.age` ⇒ `p.age` ≈ 2
@@ -75,7 +75,7 @@ Feature: Plans on a projection
       """
       NodeIndexScan (c:Crate) ORDER BY c.i, or a short range of c.weight in the projection ⇒ c ≈ 2000
       Filter c.weight >= toInteger("1995") ⇒ c ≈ 400
-      Top c.i ⇒ c ≈ 3
+      Top c.i, c ⇒ c ≈ 3
       Limit 3 ⇒ c ≈ 3
       Projection c.i ⇒ c, `c.i` ≈ 3
       Projection `c.i` ⇒ `c.i` ≈ 3

@@ -66,8 +66,8 @@ Feature: Plans of reading statements
       """
     Then the plan should be:
       """
-      NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2 ORDER BY c2 DESC LIMIT $p0; $p0 = 3 ⇒ `p.age` ≈ 100
-      Top anon_2 DESC ⇒ `p.age` ≈ 3
+      NodeByLabelScan (n:Person) at the data: RETURN n.`age` AS c1, n.`age` AS c2, n AS c3 ORDER BY c2 DESC, c3 LIMIT $p0; $p0 = 3 ⇒ `p.age` ≈ 100
+      Top anon_2 DESC, anon_3 ⇒ `p.age` ≈ 3
       Projection without the sort keys ⇒ `p.age` ≈ 3
       Limit 3 ⇒ `p.age` ≈ 3
       Projection `p.age` ⇒ `p.age` ≈ 3

@@ -42,12 +42,13 @@ fn fits(value: &Value, kind: &str) -> bool {
         (Value::Array(items), "point") if let [Value::Int(_), place @ ..] = &items[..] => {
             matches!(place.len(), 2 | 3) && place.iter().all(|it| matches!(it, Value::Float(_)))
         }
-        (Value::Array(items), "float") => {
-            let mut marked =
-                items.iter().filter(|item| !matches!(item, Value::Int(_) | Value::Float(_))).peekable();
+        (Value::Array(items), _) => {
+            let is_plain = |item: &Value| {
+                matches!((item, kind), (Value::Null, _) | (Value::Int(_) | Value::Float(_), "float"))
+            };
+            let mut marked = items.iter().filter(|item| !is_plain(item)).peekable();
             marked.peek().is_some() && marked.all(|item| fits(item, kind))
         }
-        (Value::Array(items), _) => !items.is_empty() && items.iter().all(|item| fits(item, kind)),
         (Value::String(text), "float") => matches!(text.as_str(), "NaN" | "inf" | "-inf"),
         (Value::String(text), _) => {
             TEMPORAL.contains(&kind) && stored_time(kind, text).as_ref() == Some(text)
