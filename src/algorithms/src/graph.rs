@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use crate::{Cancelled, Job};
+use crate::{Cancelled, Job, job::CHUNK_NODES};
 
 /// Nodes are numbered from 0.
 pub type Node = u32;
@@ -160,20 +160,43 @@ impl Graph {
             return Ok(self.clone());
         }
         let offsets = offsets_of(self.node_count(), self.adjacency.targets.iter().copied(), job)?;
-        let (mut next, mut work) = (offsets.clone(), job.counter());
         let mut targets = vec![0; self.adjacency.edge_count()];
         let mut weights = self.weights.as_ref().map(|weights| vec![0.0; weights.len()]);
-        for source in 0..self.node_count() {
-            work.add(self.degree(source))?;
-            for (target, weight) in self.edges(source) {
-                let index = next[target] as usize;
-                next[target] += 1;
-                targets[index] = source as Node;
-                if let Some(weights) = &mut weights {
-                    weights[index] = weight;
+        // Each thread reads all edges, and writes those into its own range of nodes. The scattered writes are the larger cost.
+        let range_nodes = self.node_count().div_ceil(job.threads()).max(CHUNK_NODES);
+        let (mut free_targets, mut free_weights) = (&mut targets[..], weights.as_deref_mut());
+        let ranges = (0..self.node_count()).step_by(range_nodes).map(|first| {
+            let nodes = first..self.node_count().min(first + range_nodes);
+            let edges = ..(offsets[nodes.end] - offsets[first]) as usize;
+            let targets = free_targets.split_off_mut(edges).expect("the offsets count the edges");
+            (nodes, targets, free_weights.as_mut().and_then(|free| free.split_off_mut(edges)))
+        });
+        job.for_each(ranges, Vec::new, |pending, (nodes, targets, mut weights), work| {
+            let mut next =
+                Vec::from_iter(offsets[nodes.clone()].iter().map(|offset| offset - offsets[nodes.start]));
+            // Buffered, because the cache misses of a loop without branches overlap.
+            let mut flush = |pending: &mut Vec<(Node, Node, f64)>| {
+                for (node, source, weight) in pending.drain(..) {
+                    let index = next[node as usize] as usize;
+                    next[node as usize] += 1;
+                    targets[index] = source;
+                    if let Some(weights) = &mut weights {
+                        weights[index] = weight;
+                    }
+                }
+            };
+            for source in 0..self.node_count() {
+                work.add(self.degree(source))?;
+                for (target, weight) in self.edges(source).filter(|(target, _)| nodes.contains(target)) {
+                    pending.push(((target - nodes.start) as Node, source as Node, weight));
+                    if pending.len() == CHUNK_NODES {
+                        flush(pending);
+                    }
                 }
             }
-        }
+            flush(pending);
+            Ok(())
+        })?;
         Ok(Self {
             adjacency: Adjacency { offsets, targets }.into(),
             weights: weights.map(Arc::new),
