@@ -25,7 +25,7 @@ fn run(seed: u64, clocks: Clocks) -> (Option<LeaseKind>, Option<Check>) {
 fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
     let mut unbroken = vec![LeaseKind::Promises, LeaseKind::Log];
     // Both break within a few seeds, as the core is now.
-    for seed in 176..1_500 {
+    for seed in 89..1_500 {
         let (kind, failed) = run(seed, Clocks::Drifting);
         if let Some(check) = failed {
             assert!(matches!(check, Check::Lease | Check::ReadIndex), "seed {seed}: {check:?}");
@@ -41,6 +41,6 @@ fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
 #[test]
 fn a_false_time_of_day_breaks_inherited_reads_and_nothing_else() {
     // About one seed in 17 shows it; here they stand close together, as the core is now.
-    let failed: Vec<_> = (59..400).filter_map(|seed| run(seed, Clocks::FalseWall).1).take(3).collect();
+    let failed: Vec<_> = (136..400).filter_map(|seed| run(seed, Clocks::FalseWall).1).take(3).collect();
     assert_eq!(failed, [Check::ReadIndex; 3]);
 }
