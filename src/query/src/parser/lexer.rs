@@ -127,14 +127,14 @@ impl<'a> Lexer<'a> {
             if self.rest().starts_with("//") {
                 self.take_while(|c| c != '\n');
             } else if self.rest().starts_with("/*") {
-                let Some(length) = self.rest().find("*/") else {
+                let Some(length) = self.rest()[2..].find("*/") else {
                     return Err(Error::syntax(
                         "UnexpectedSyntax",
                         self.at,
                         "This comment has no end: add */",
                     ));
                 };
-                self.at += length + 2;
+                self.at += length + 4;
             } else {
                 return Ok(());
             }
@@ -390,6 +390,7 @@ mod tests {
             ("'a\\", "UnexpectedSyntax"),
             ("`a", "UnexpectedSyntax"),
             ("/*", "UnexpectedSyntax"),
+            ("/*/", "UnexpectedSyntax"),
             ("#", "UnexpectedSyntax"),
             ("—", "InvalidUnicodeCharacter"),
         ] {
