@@ -138,5 +138,7 @@ async fn without_users_only_local_pages_get_a_websocket() {
         socket.send(Message::binary(part)).unwrap();
     }
     assert_eq!(socket.read().unwrap(), Message::binary(vec![0, 0, 4, 5]));
+    socket.close(None).unwrap();
+    assert_eq!(socket.read().unwrap(), Message::Close(None));
     cluster.finish();
 }
