@@ -146,16 +146,6 @@ fn later_clauses_see_all_batches() {
     }
 }
 
-#[test]
-fn a_first_page_without_skip_agrees_with_the_second() {
-    with_cluster(1, async |cluster| {
-        cluster.query("UNWIND range(1, 40) AS k CREATE (:Page {k: k})").await;
-        let second = cluster.query("MATCH (p:Page) RETURN p.k SKIP 20 LIMIT 20").await;
-        let first = cluster.query("MATCH (p:Page) RETURN p.k LIMIT 20").await;
-        assert_eq!(first.iter().filter(|row| !second.contains(row)).count(), 20);
-    });
-}
-
 /// A duplicate fails a batch only at its commit.
 #[test]
 fn on_error_goes_on_after_a_failed_statement_and_a_refused_commit() {

@@ -5,6 +5,8 @@
 mod cluster;
 mod features;
 mod memory;
+mod paging;
 mod random;
+mod reachability;
 #[cfg(feature = "node")]
 mod search;

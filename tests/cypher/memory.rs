@@ -10,7 +10,7 @@ use std::{
 use kotoba_db_cluster::query::{
     Context, Counted, EntityKind, Expansion, Failure, Fragment, Graph, Hop, IndexKey, Map, MemoryGraph, Node,
     NodeFilter, NodeId, Page, Projection, ProjectionEditor, Relationship, RelationshipId, Scanned, Schema,
-    SchemaChange, SearchIndex, tck::Scene,
+    SchemaChange, SearchIndex, Statement, Value, tck::Scene,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -129,6 +129,24 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) fn new(conditions: Conditions) -> Self {
         Self { graph: MemoryGraph::new(), conditions }
+    }
+
+    /// The rows of a statement, and the codes of its notifications.
+    pub(crate) fn run(&mut self, text: &str) -> (Vec<Vec<Value>>, Vec<Arc<str>>) {
+        block_on(async {
+            let mut transaction = self.begin().await.unwrap();
+            let mut cursor = Statement::parse(text)
+                .expect(text)
+                .run(&mut transaction, Map::new(), Context::default())
+                .await
+                .expect(text);
+            let rows = cursor.next(usize::MAX - 1).await.expect(text);
+            let codes =
+                cursor.notifications().iter().map(|notification| Arc::clone(&notification.code)).collect();
+            cursor.finish().await.expect(text);
+            self.commit(transaction).await.unwrap();
+            (rows, codes)
+        })
     }
 }
 

@@ -22,6 +22,9 @@ Feature: A plan does not change an outcome, nor whether a search ends
       | MATCH (n)-[:SHIP]->() WHERE toUpper(n.code) = 'OSL' RETURN DISTINCT n.k | 1 |
       | UNWIND [{label: 'Port', code: 'OSL'}] AS row MATCH (n) WHERE row.label IN labels(n) AND toUpper(n.code) = row.code RETURN n.k | 1 |
       | MATCH (a:Port), (b:Port) WHERE id(a) < id(b) AND 6 / abs(a.k - b.k) > 3 RETURN count(*) | 2 |
+      | MATCH (a)-[:SHIP]->(), (b:Port) WHERE b.code = toLower(a.code) RETURN count(*) | 3 |
+      | MATCH (a {k: 4})-[:SHIP]->(), (b:Port) WHERE b.code = toLower(a.code) RETURN count(*) | 0 |
+      | UNWIND ['OSL', 77, null] AS c MATCH (n:Port) WHERE n.k < size(toString(c)) - 1 AND toLower(n.code) = toLower(c) RETURN n.k | 1 |
       | MATCH (n:Port) RETURN count(ALL n) | 3 |
       | MATCH p = (:Port {k: 2}) (()-->())+ (b:Port) WHERE all(n IN nodes(p) WHERE toUpper(n.code) > '') RETURN b.k | 3 |
       | MATCH (n:Port) WHERE any(c IN n.code WHERE c = 'osl') RETURN n.k | 1 |
@@ -44,6 +47,23 @@ Feature: A plan does not change an outcome, nor whether a search ends
       | value  |
       | 'OSL'  |
       | m.code |
+
+  Scenario Outline: A side of a join that fails behind its guard raises its error
+    Given having executed:
+      """
+      CREATE (:Port {k: 1, code: 77, name: 'osl'}), (:Port {k: 2, code: 'got', name: 'got'})
+      """
+    When executing query:
+      """
+      UNWIND [{k: 0, code: 'got', name: 'got'}, {k: 0, code: 77, name: 'osl'}] AS row MATCH (n:Port) WHERE n.k > row.k AND <join> RETURN count(*)
+      """
+    Then a TypeError should be raised at runtime: InvalidArgumentValue
+
+    Examples:
+      | join                                |
+      | toLower(n.code) = row.name          |
+      | toLower(n.name) = toLower(row.code) |
+      | n.name = toLower(row.code)          |
 
   Scenario Outline: A grid has too many paths to enumerate
     Given having executed:

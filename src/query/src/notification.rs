@@ -199,3 +199,16 @@ fn cartesian_product(position: Position) -> Notification {
         position: Some(position),
     }
 }
+
+pub(crate) fn unordered_limit() -> Notification {
+    Notification {
+        code: "Kotoba.ClientNotification.Statement.UnorderedLimit".into(),
+        title: "This LIMIT has returned arbitrary rows.".into(),
+        description: "They need not be the rows that a later SKIP leaves out. To page through the matches, add ORDER BY, or begin with \
+                      SKIP 0."
+            .into(),
+        severity: Severity::Information,
+        category: "GENERIC".into(),
+        position: None,
+    }
+}

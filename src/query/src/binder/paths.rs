@@ -322,6 +322,7 @@ impl Binder<'_> {
         inner.check_budget(pattern.at)?;
         inner.plan.extend([
             Operator::Sort {
+                is_best_effort: false,
                 keys: vec![SortKey { value: call("length", path), is_descending: false }],
                 limit: None,
             },

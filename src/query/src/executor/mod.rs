@@ -47,6 +47,7 @@ mod sort;
 mod sorter;
 mod spill;
 mod subquery;
+mod traversal;
 mod update;
 mod var_length_expand;
 mod vector;
@@ -159,8 +160,7 @@ enum State {
     Buffering(Vec<Row>),
     Batches(Box<in_transactions::Batching>),
     Inner(apply::Inner),
-    /// For each iteration of a quantified path pattern, the rows that it extends.
-    Repeat(Vec<repeat::Iteration>, repeat::Visited),
+    Repeat(repeat::Repeater),
     PathSearch(Box<path_search::Searching>),
     /// Rows that are ready, and where they are all that comes.
     Ready(VecDeque<Row>),
@@ -313,7 +313,7 @@ impl Stage {
     fn work(&mut self, operator: &Operator, arguments: &Batch, run: &Run) -> Result<Output, Halt> {
         match operator {
             Operator::Projected(projected) => self.read_projection(projected, run),
-            Operator::Sort { keys, limit } => self.sort(keys, limit.as_ref(), run),
+            Operator::Sort { keys, limit, .. } => self.sort(keys, limit.as_ref(), run),
             Operator::Distinct(slots) => self.distinct(slots, run),
             Operator::Aggregate { keep, keys, aggregates, is_input_ordered, .. } => {
                 let spec =

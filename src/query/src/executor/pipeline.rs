@@ -13,10 +13,14 @@ use super::{
 use crate::{
     error::Error,
     eval::Values,
-    meter::Meter,
+    meter::{Meter, TIME_SLICE},
+    notification::unordered_limit,
     plan::{Operator, Plan},
     stack,
 };
+
+/// The work that a best-effort sort spends on further rows, once it has enough.
+const BEST_EFFORT_WORK: u64 = 4 * TIME_SLICE as u64;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
@@ -127,8 +131,17 @@ impl Pipeline {
             self.stages[0].deliver(&plan[0], input, &session.run.meter)?;
         }
         let mut at = last;
+        // A top-k that has enough rows and asks for better ones, and the meter's work at which it gives up.
+        let mut top: Option<(usize, u64)> = None;
         loop {
             session.checkpoint(STEP_WORK).await?;
+            if let Some((place, _)) =
+                top.take_if(|(place, end)| at < *place && session.run.meter.work() > *end)
+            {
+                session.run.notify(unordered_limit());
+                self.stages[place].inbox.is_complete = true;
+                at = place;
+            }
             if let [Operator::SeekNodes { .. }, Operator::SeekNodes { .. }, ..] = plan[at..] {
                 Box::pin(seek::prefetch(&plan[at..], &mut self.stages[at..], session)).await?;
             }
@@ -157,7 +170,13 @@ impl Pipeline {
                 Output::Batch(batch) if batch.is_empty() => continue,
                 Output::Batch(batch) => {
                     run.meter.tick(batch.len())?;
-                    let batch = stage.trim(batch);
+                    let mut batch = stage.trim(batch);
+                    if let (0, Some((place, _))) = (at, top) {
+                        batch = self.stages[place].apply_cutoff(batch, run);
+                        if batch.is_empty() {
+                            continue;
+                        }
+                    }
                     let count = if run.profile.is_empty() { 0 } else { batch.total_weight() };
                     (Output::Batch(batch), count)
                 }
@@ -166,6 +185,13 @@ impl Pipeline {
                     continue;
                 }
                 Output::Hungry => {
+                    if top.is_none() && stage.is_full_top() {
+                        let may_give_up = matches!(plan[at], Operator::Sort { is_best_effort: true, .. });
+                        top = Some((
+                            at,
+                            if may_give_up { run.meter.work() + BEST_EFFORT_WORK } else { u64::MAX },
+                        ));
+                    }
                     at -= 1;
                     continue;
                 }
@@ -180,7 +206,7 @@ impl Pipeline {
                     continue;
                 }
             };
-            run.count_rows(stage.place, rows);
+            run.count_rows(self.stages[at].place, rows);
             self.spread_limit(&plan[at], at);
             if at == last {
                 return Ok(output);

@@ -1,24 +1,20 @@
-//! The shortest paths between two nodes: breadth first from both ends, all searches of a batch at the same pace.
-//!
-//! One end goes a whole step at a time. So when the two first meet, every node where they do lies on a shortest path, and every
-//! shortest path leads through exactly one of them.
+//! `shortestPath()` on rows: the searches of a batch advance together, and share their requests.
 
 use std::sync::Arc;
-
-use kotoba_base::hashed::HashMap;
 
 use super::{
     super::{
         error::Error,
         eval::{Environment, Values, put},
-        graph::{Direction, Expansion, Hop, NodeFilter},
+        graph::{Expansion, Hop, NodeFilter},
         parser::ast::Shortest,
         plan::{Expand, Operator, ShortestPath},
-        value::{Node, NodeId, Relationship, Value},
+        value::{Node, Relationship, Value},
     },
     BATCH, DynContext, Output, Pipeline, ROW_WORK, Row, STEP_WORK, Stage,
     expand::Matcher,
     memory::hops_bytes,
+    traversal::{BidirectionalSearch, End, Neighbour},
     var_length_expand::put_way,
 };
 
@@ -30,37 +26,12 @@ const FIRST_NODES: usize = 2;
 /// What a search keeps for a step.
 const STEP_BYTES: usize = 256;
 
-/// A relationship, and the node behind it.
-pub(super) type Step = (Arc<Relationship>, Arc<Node>);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    From,
-    To,
-}
+pub(super) type Step = Neighbour<Arc<Relationship>, Arc<Node>>;
 
 /// One row's search.
 struct Search {
     row: Row,
-    kind: Shortest,
-    /// By [`End`].
-    sides: [Side; 2],
-    met: Vec<NodeId>,
-}
-
-/// What was reached from one end.
-struct Side {
-    reached: HashMap<NodeId, Reached>,
-    frontier: Vec<NodeId>,
-    depth: u64,
-}
-
-struct Reached {
-    node: Arc<Node>,
-    depth: u64,
-    /// The first step of a shortest way back to the end, and those of the others.
-    back: Option<Step>,
-    others: Vec<Step>,
+    state: BidirectionalSearch<Arc<Relationship>, Arc<Node>>,
 }
 
 impl Stage {
@@ -81,19 +52,19 @@ impl Stage {
                 (row.values.get(expand.from), row.values.get(expand.to))
                 && (from.id != to.id || length.min == 0 || sought.allows_cycles)
             {
-                let met = if from.id == to.id { vec![to.id] } else { Vec::new() };
-                searches.push(Search { sides: [from, to].map(Side::new), row, kind, met });
+                searches.push(Search {
+                    state: BidirectionalSearch::new(Arc::clone(from), Arc::clone(to), kind),
+                    row,
+                });
             }
         }
-        let mut steps = 0;
-        while length.max.is_none_or(|max| steps < max) && searches.iter().any(Search::is_open) {
-            steps += 1;
+        while searches.iter().any(|search| search.state.is_open(length.max)) {
             self.search_on(&mut searches, sought, session).await?;
         }
         let mut found = Vec::new();
-        for search in searches.iter().filter(|search| !search.met.is_empty()) {
+        for search in searches.iter().filter(|search| search.state.has_path()) {
             let before = found.len();
-            if search.sides.iter().map(|side| side.depth).sum::<u64>() >= length.min {
+            if search.state.length() >= length.min {
                 self.offer(sought, &search.row, &mut search.paths(), &mut found, session).await?;
             }
             if found.len() == before {
@@ -112,42 +83,32 @@ impl Stage {
         session: &mut DynContext<'_>,
     ) -> Result<(), Error> {
         let expand = &sought.expand;
-        let mut open: Vec<_> = searches.iter_mut().filter(|search| search.is_open()).collect();
-        let waiting =
-            |end: End| open.iter().map(|search| search.sides[end as usize].frontier.len()).sum::<usize>();
-        let end = if waiting(End::From) <= waiting(End::To) { End::From } else { End::To };
-        let direction = match (end, expand.direction) {
-            (End::To, Direction::Out) => Direction::In,
-            (End::To, Direction::In) => Direction::Out,
-            (_, direction) => direction,
-        };
+        let mut open: Vec<_> =
+            searches.iter_mut().filter(|search| search.state.is_open(sought.length.max)).collect();
+        let end = BidirectionalSearch::cheaper_end(open.iter().map(|search| &search.state));
+        let direction = if end == End::From { expand.direction } else { expand.direction.reversed() };
         let mut waiting = Vec::new();
         for (place, search) in open.iter_mut().enumerate() {
-            let side = &mut search.sides[end as usize];
-            side.depth += 1;
-            waiting.extend(side.frontier.drain(..).map(|node| (node, place)));
+            waiting.extend(search.state.next_level(end).into_iter().map(|node| (node, place)));
         }
-        waiting.sort_unstable();
-        let frontier: Vec<_> = waiting.chunk_by(|(a, _), (b, _)| a == b).collect();
+        waiting.sort_unstable_by_key(|(node, place)| (node.id, *place));
+        let frontier: Vec<_> = waiting.chunk_by(|(a, _), (b, _)| a.id == b.id).collect();
         // The sides often meet at one of the first nodes: where questions are cheap, they begin small.
         let (mut rest, mut most) = (
             &frontier[..],
             if session.run.projection.is_none() && session.graph.is_spread() { BATCH } else { FIRST_NODES },
         );
-        while !rest.is_empty() && !open.iter().all(|search| search.has_enough()) {
+        while !rest.is_empty() && !open.iter().all(|search| search.state.has_enough()) {
             let part;
             (part, rest) = rest.split_at(most.min(rest.len()));
             most = BATCH.min(most + most / 2);
-            let from = part.iter().map(|waiting| waiting[0].0).collect();
+            let from = part.iter().map(|waiting| waiting[0].0.id).collect();
             let expansion =
                 Expansion { from, direction, kinds: expand.kinds.clone(), to: NodeFilter::default() };
             let mut resume = None;
             loop {
                 let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
                 session.run.count_hits(self.place, page.items.len() + part.len());
-                if let [search] = &mut open[..] {
-                    search.sides[end as usize].reached.reserve(page.items.len());
-                }
                 self.follow_page(&mut open, end, part, &page.items, sought, session).await?;
                 resume = page.resume;
                 if resume.is_none() {
@@ -163,7 +124,7 @@ impl Stage {
         &mut self,
         open: &mut [&mut Search],
         end: End,
-        waiting: &[&[(NodeId, usize)]],
+        waiting: &[&[(Arc<Node>, usize)]],
         hops: &[Hop],
         sought: &ShortestPath,
         session: &mut DynContext<'_>,
@@ -175,11 +136,7 @@ impl Stage {
             for hop in hops.iter().filter(|_| !sought.step_filter.is_empty()) {
                 for (near, place) in waiting[hop.from] {
                     let search = &open[*place];
-                    let entered = if end == End::From {
-                        &hop.node
-                    } else {
-                        &search.sides[end as usize].reached[near].node
-                    };
+                    let entered = if end == End::From { &hop.node } else { near };
                     steps.push(step_row(sought, &search.row, &hop.relationship, entered));
                 }
             }
@@ -189,7 +146,7 @@ impl Stage {
                 let mut kept = 0;
                 for (near, place) in waiting[hop.from] {
                     let passes = verdicts.next().unwrap_or(true);
-                    kept += usize::from(passes && open[*place].step(end, *near, hop, &sought.expand, &env)?);
+                    kept += usize::from(passes && open[*place].step(end, near, hop, &sought.expand, &env)?);
                 }
                 self.held.add(kept * STEP_BYTES + kept.min(1) * hop_bytes, NAME, env.meter)?;
             }
@@ -272,92 +229,22 @@ pub(super) fn step_row(
 }
 
 impl Search {
-    /// The paths through the nodes where the two sides met.
     fn paths(&self) -> Box<dyn Iterator<Item = (Arc<Node>, Vec<Step>)> + Send + '_> {
-        let [from, to] = &self.sides;
-        let halves =
-            self.met.iter().flat_map(|middle| from.ways_back(*middle).map(move |back| (middle, back)));
-        Box::new(halves.flat_map(move |(middle, back)| {
-            let (mut start, mut there) = (Arc::clone(&from.reached[middle].node), Vec::new());
-            for (relationship, node) in back {
-                there.push((relationship, std::mem::replace(&mut start, node)));
-            }
-            there.reverse();
-            to.ways_back(*middle).map(move |on| (Arc::clone(&start), [&there[..], &on].concat()))
-        }))
-    }
-
-    fn is_open(&self) -> bool {
-        self.met.is_empty() && self.sides.iter().all(|side| !side.frontier.is_empty())
-    }
-
-    fn has_enough(&self) -> bool {
-        self.kind == Shortest::One && !self.met.is_empty()
+        Box::new(self.state.paths())
     }
 
     /// Follows a hop from the frontier of one end. Returns whether it is kept.
     fn step(
         &mut self,
         end: End,
-        near: NodeId,
+        near: &Arc<Node>,
         hop: &Hop,
         expand: &Expand,
         env: &Environment<'_>,
     ) -> Result<bool, Error> {
-        let (wants_one, has_enough) = (self.kind == Shortest::One, self.has_enough());
-        let [from, to] = &mut self.sides;
-        let (side, other) = if end == End::From { (from, to) } else { (to, from) };
-        let (far, depth) = (hop.node.id, side.depth);
-        if has_enough || side.reached.get(&far).is_some_and(|known| wants_one || known.depth < depth) {
-            return Ok(false);
-        }
-        let near = Arc::clone(&side.reached[&near].node);
-        let entered = if end == End::From { &hop.node } else { &near };
-        if !Matcher::new(expand).accepts_step(&hop.relationship, entered, &mut self.row.values, env)? {
-            return Ok(false);
-        }
-        let reached = side.reached.entry(far).or_insert_with(|| {
-            side.frontier.push(far);
-            self.met.extend(other.reached.contains_key(&far).then_some(far));
-            Reached { node: Arc::clone(&hop.node), depth, back: None, others: Vec::new() }
-        });
-        let step = (Arc::clone(&hop.relationship), near);
-        match reached.back {
-            None => reached.back = Some(step),
-            Some(_) => reached.others.push(step),
-        }
-        Ok(true)
-    }
-}
-
-impl Side {
-    fn new(end: &Arc<Node>) -> Self {
-        let reached = Reached { node: Arc::clone(end), depth: 0, back: None, others: Vec::new() };
-        Self { reached: [(end.id, reached)].into_iter().collect(), frontier: vec![end.id], depth: 0 }
-    }
-
-    /// The ways from a node to this side's end, one at a time: they may be more than there is room for.
-    fn ways_back(&self, from: NodeId) -> impl Iterator<Item = Vec<Step>> {
-        // Which step back is taken at each node of the next way, like the digits of a counter.
-        let mut next = Some(Vec::<usize>::new());
-        std::iter::from_fn(move || {
-            let (mut choices, mut way, mut last_open) = (next.take()?, Vec::<Step>::new(), None);
-            while let Reached { back: Some(first), others, .. } =
-                &self.reached[&way.last().map_or(from, |(_, node)| node.id)]
-            {
-                choices.resize(choices.len().max(way.len() + 1), 0);
-                let choice = choices[way.len()];
-                if choice < others.len() {
-                    last_open = Some(way.len());
-                }
-                way.push(choice.checked_sub(1).map_or(first, |other| &others[other]).clone());
-            }
-            next = last_open.map(|place| {
-                choices.truncate(place + 1);
-                choices[place] += 1;
-                choices
-            });
-            Some(way)
-        })
+        let entered = if end == End::From { &hop.node } else { near };
+        Ok(self.state.wants(end, &hop.node)
+            && Matcher::new(expand).accepts_step(&hop.relationship, entered, &mut self.row.values, env)?
+            && self.state.visit(end, near, (&hop.relationship, &hop.node)))
     }
 }

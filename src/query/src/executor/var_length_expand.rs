@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
-use kotoba_base::hashed::HashMap;
+use kotoba_base::hashed::{HashMap, HashSet};
 
 use super::{
     super::{
         error::Error,
         eval::{Values, put},
-        graph::{Direction, Expansion, Hop, NodeFilter},
+        graph::{Expansion, Hop, NodeFilter},
         meter::{node_bytes, relationship_bytes},
         parser::ast::Length,
         plan::Expand,
-        value::{Node, NodeId, Path, Relationship, RelationshipId, Value},
+        value::{Node, NodeId, Path, Relationship, Value},
     },
     BATCH, DynContext, Output, ROW_WORK, Row, Run, Stage, State,
     expand::{Matcher, is_node, matches_node},
     memory::hops_bytes,
     scan::node_filter,
+    traversal::Reachability,
 };
 
 const NAME: &str = "A path of many steps";
@@ -39,35 +40,11 @@ pub(super) struct Walking {
     places: Vec<Vec<usize>>,
     hops: std::vec::IntoIter<Hop>,
     page_bytes: usize,
-    visited: Visited,
+    /// By row, if only reachability matters.
+    searches: HashMap<usize, Search>,
 }
 
-/// The nodes that a breadth-first search has reached for each row, with the first relationship of the path there.
-///
-/// Without a direction, a path returns to its start only over another relationship than its first. So a node is entered a second
-/// time, by a path that begins differently. `None`: no further path may enter.
-#[derive(Debug, Default)]
-struct Visited(HashMap<(usize, NodeId), Option<RelationshipId>>);
-
-impl Visited {
-    /// The bytes of an entry, in a table that grows by doubling.
-    const ENTRY_BYTES: usize = 3 * size_of::<((usize, NodeId), Option<RelationshipId>)>();
-
-    /// Whether a hop is worth taking. It is remembered if its path goes on.
-    fn admits(&mut self, way: &Way, hop: &Hop, direction: Direction, goes_on: bool) -> bool {
-        let first = way.steps.first().map_or(&hop.relationship, |(first, _)| first).id;
-        let key = (way.row, hop.node.id);
-        let entry = match self.0.get(&key) {
-            None => (direction == Direction::Both).then_some(first),
-            Some(Some(other)) if *other != first && goes_on => None,
-            Some(_) => return false,
-        };
-        if goes_on {
-            self.0.insert(key, entry);
-        }
-        true
-    }
-}
+type Search = Reachability<Arc<Relationship>, Arc<Node>>;
 
 #[derive(Clone, Debug)]
 struct Way {
@@ -171,13 +148,18 @@ impl Stage {
                 }
                 let mut goes_on = length.max != Some(walking.length + 1);
                 if expand.is_reachability {
-                    goes_on &= hop.node.id != way.start.id;
-                    if !walking.visited.admits(way, &hop, expand.direction, goes_on) {
+                    let search = walking.searches.entry(way.row).or_insert_with(|| {
+                        Search::new(&way.start, expand.direction, length.min > 0, HashSet::default())
+                    });
+                    let branch = way.steps.first().map(|(first, _)| first.id);
+                    let visit = search.visit(branch, (&hop.relationship, &hop.node), !goes_on);
+                    goes_on = visit.expands;
+                    if !visit.is_new && !goes_on {
                         continue;
                     }
                     // The page is released, so what remains of it is charged here.
                     let bytes =
-                        Visited::ENTRY_BYTES + node_bytes(&hop.node) + relationship_bytes(&hop.relationship);
+                        Search::NODE_BYTES + node_bytes(&hop.node) + relationship_bytes(&hop.relationship);
                     self.held.add(if goes_on { bytes } else { 0 }, NAME, env.meter)?;
                 }
                 let step = [(Arc::clone(&hop.relationship), Arc::clone(&hop.node))];

@@ -286,10 +286,13 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
             ("Aggregation", join((*keep..).zip(values).map(column), ", "))
         }
         Operator::Distinct(slots) => ("Distinct", join(slots.iter().map(|slot| print.slot(*slot)), ", ")),
-        Operator::Sort { keys, limit } => {
+        Operator::Sort { keys, limit, is_best_effort } => {
             let keys =
                 keys.iter().map(|key| print.expr(&key.value) + if key.is_descending { " DESC" } else { "" });
-            (if limit.is_some() { "Top" } else { "Sort" }, join(keys, ", "))
+            (
+                if limit.is_some() { "Top" } else { "Sort" },
+                join(keys, ", ") + if *is_best_effort { ", best effort" } else { "" },
+            )
         }
         Operator::Skip(count) => ("Skip", print.expr(count)),
         Operator::Limit { count, .. } => ("Limit", print.expr(count)),

@@ -162,6 +162,8 @@ pub(crate) enum Operator {
     Sort {
         keys: Vec<SortKey>,
         limit: Option<Expr>,
+        /// The statement asks for no order, so the sort may give up on its input once it has enough rows.
+        is_best_effort: bool,
     },
     Skip(Expr),
     /// Lets some rows pass. Where an operator before it writes, it takes the others, too, and drops them.

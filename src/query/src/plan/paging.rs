@@ -27,29 +27,60 @@ pub(crate) fn order_pages(plan: &mut Plan, width: usize, columns: usize) {
     Pager { width, columns, is_output_paged: false }.rewrite(plan);
 }
 
-/// A first page often has a `LIMIT` alone, which must still stop early. So it is sorted like the later pages only where that is cheap: on
-/// the projection, for at most one hop, and among this many further rows.
-const FIRST_PAGE_ROWS: i64 = 10_000;
-
+/// Sorts a first page, which often has a `LIMIT` alone, like the later pages. Such a statement must still be quick, so this is for a
+/// projection only, and the sort may give up unless it is that of one pass over some nodes.
 pub(crate) fn order_first_page(plan: &mut Plan, width: usize, columns: usize) {
-    let Some(Operator::Match(pattern)) = plan.first() else { return };
-    let is_short = matches!((&pattern.nodes[..], &pattern.relationships[..]), ([_], []) | (_, [_]))
-        && pattern.nodes.len() <= 2
-        && pattern.subqueries.is_empty()
-        && pattern.relationships.iter().all(|edge| edge.length.is_none());
-    let found = 1 + plan[1..].iter().take_while(|next| matches!(next, Operator::Project { .. })).count();
-    let place = found + plan[found..].iter().map_while(first_computed).count();
+    let is_match = |operator: &Operator| {
+        matches!(
+            operator,
+            Operator::Match(_) | Operator::Optional { .. } | Operator::Call { repetition: Some(_), .. }
+        ) && !is_unbounded(operator)
+    };
+    let streams = |operator: &&Operator| {
+        is_match(operator)
+            || first_computed(operator).is_some()
+            || matches!(
+                operator,
+                Operator::Project { .. }
+                    | Operator::Filter(_)
+                    | Operator::Distinct(_)
+                    | Operator::BindPath(_)
+                    | Operator::SeekNumericIds { .. }
+                    | Operator::Conditional { .. }
+            )
+    };
+    let place = plan.iter().take_while(streams).count();
     let Some(Operator::Limit { count, exhausts: false }) = plan.get(place) else { return };
-    let is_page = matches!(count, Expr::Parameter(_) | Expr::Constant(Value::Integer(2..)));
-    if !is_short || !is_page || plan.iter().any(Operator::writes) {
+    // `LIMIT 1` tests whether there is a match.
+    let is_page = !matches!(count, Expr::Constant(Value::Integer(..2))) && !count.is_volatile();
+    if !is_page || !plan[..place].iter().any(is_match) || plan.iter().any(Operator::writes) {
         return;
     }
     let keys = Pager { width, columns, is_output_paged: false }.tie_breakers(plan, place);
-    if !keys.is_empty() {
-        let rows = saturating_sum(count, &Expr::Constant(Value::Integer(FIRST_PAGE_ROWS)));
-        let sort = Operator::Sort { keys, limit: Some(count.clone()) };
-        plan.splice(found..found, [Operator::Limit { count: rows, exhausts: false }, sort]);
-    }
+    let Some(first_key) = keys.first() else { return };
+    let found = place - plan[..place].iter().rev().map_while(first_computed).count();
+    let is_one_pass = matches!(&plan[0], Operator::Match(pattern) if pattern.nodes.len() == 1 && pattern.relationships.is_empty()
+        && source_slot(first_key, &plan[1..found]) == Some(pattern.nodes[0].slot))
+        && !plan[1..found].iter().any(is_match);
+    let limit = Some(count.clone());
+    plan.insert(found, Operator::Sort { keys, limit, is_best_effort: !is_one_pass });
+}
+
+/// The slot that holds an ascending sort key before some operators. `None`: there is none, or they do not treat each value of it apart.
+pub(super) fn source_slot(key: &SortKey, operators: &[Operator]) -> Option<Slot> {
+    let slot_of = |expr: &Expr| if let Expr::Slot(slot) = expr { Some(*slot) } else { None };
+    let last = slot_of(&key.value).filter(|_| !key.is_descending)?;
+    operators.iter().rev().try_fold(last, |slot, operator| match operator {
+        Operator::Project { keep, items, .. } if slot >= *keep => slot_of(items.get(slot - keep)?),
+        Operator::Extend(values) => {
+            values.iter().find(|value| value.0 == slot).map_or(Some(slot), |value| slot_of(&value.1))
+        }
+        Operator::Distinct(slots) => slots.contains(&slot).then_some(slot),
+        Operator::Projected(projected) => (!projected.outputs().contains(&slot)).then_some(slot),
+        Operator::Optional { slots, .. } => (!slots.contains(&slot)).then_some(slot),
+        Operator::Project { .. } | Operator::Filter(_) => Some(slot),
+        _ => (first_computed(operator)? != slot).then_some(slot),
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -70,7 +101,7 @@ impl Pager {
                 let limit = rows_needed(&plan[place..]).filter(|limit| !limit.is_volatile());
                 let keys = self.tie_breakers(plan, place);
                 if !keys.is_empty() {
-                    plan.insert(place, Operator::Sort { keys, limit });
+                    plan.insert(place, Operator::Sort { keys, limit, is_best_effort: false });
                     place += 1;
                 }
                 order = Order::Promised;
@@ -227,7 +258,11 @@ fn ascending(slots: impl IntoIterator<Item = Slot>) -> Vec<SortKey> {
 }
 
 fn sort_by(slots: impl IntoIterator<Item = Slot>) -> Option<Operator> {
-    Some(ascending(slots)).filter(|keys| !keys.is_empty()).map(|keys| Operator::Sort { keys, limit: None })
+    Some(ascending(slots)).filter(|keys| !keys.is_empty()).map(|keys| Operator::Sort {
+        keys,
+        limit: None,
+        is_best_effort: false,
+    })
 }
 
 /// SKIP and LIMIT together. Programs give the largest integer for no limit.

@@ -81,6 +81,13 @@ pub(crate) struct Traversal {
     pub(crate) only_counts: bool,
 }
 
+impl Seek {
+    /// Whether the errors of a key or a value are deferred. Where one fails, it matches everything.
+    pub(crate) fn is_speculative(&self) -> bool {
+        self.keys.iter().chain(&self.values).any(|side| matches!(side, Expr::Speculative(..)))
+    }
+}
+
 impl IndexScan {
     /// Rows that a `Top` is taken to want.
     pub(crate) const TOP_ROWS: u32 = 20;

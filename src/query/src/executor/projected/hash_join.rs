@@ -18,12 +18,19 @@ use super::{
     Step,
     scan::Pages,
 };
-use crate::{error::Error, plan::Seek, projection::DenseId};
+use crate::{
+    error::Error,
+    plan::{Expr, Seek},
+    projection::DenseId,
+};
 
 const NAME: &str = "A hash join";
 /// Bytes of an entity in a table, about, and the part of a statement's memory that a table of a whole scan may take.
 const ENTITY_BYTES: u64 = 256;
 const SHARE: u64 = 4;
+
+/// The number of a null key in a speculative join, where it may stand for an error.
+const NULL_KEY: u32 = ABSENT - 1;
 
 /// What each join of a statement has built. It outlives the runs of a subquery.
 #[derive(Debug, Default)]
@@ -76,7 +83,12 @@ impl JoinTable {
         let keys = seek.keys.iter().map(key).collect::<Result<Vec<_>, Halt>>()?;
         let (numbers, before) =
             (self.keys.assign(&batch.origins, &keys, NAME, &run.meter)?, self.entries.len());
-        let found = numbers.into_iter().zip(self.unread.drain(..)).filter(|(number, _)| *number != ABSENT);
+        let (keeps_all, may_fail) = (seek.is_speculative(), matches!(seek.keys[..], [Expr::Speculative(..)]));
+        let numbers = numbers
+            .into_iter()
+            .enumerate()
+            .map(|(row, number)| if may_fail && keys[0].is_null(row) { NULL_KEY } else { number });
+        let found = numbers.zip(self.unread.drain(..)).filter(|(number, _)| keeps_all || *number != ABSENT);
         Arc::make_mut(&mut self.entries).extend(found);
         self.keys.memory.add(
             (self.entries.len() - before) * 2 * size_of::<(u32, DenseId)>(),
@@ -93,11 +105,21 @@ impl JoinTable {
         count: usize,
         step: Step<'_>,
     ) -> Result<Vec<Range<usize>>, Error> {
-        let range = |number: u32| {
-            let start = self.entries.partition_point(|(own, _)| *own < number);
-            start..start + self.entries[start..].partition_point(|(own, _)| *own == number)
-        };
-        Ok(self.keys.assign(&vec![0; count], probes, NAME, &step.run.meter)?.into_iter().map(range).collect())
+        let numbers = self.keys.assign(&vec![0; count], probes, NAME, &step.run.meter)?;
+        Ok(numbers
+            .into_iter()
+            .map(|number| if number == ABSENT { 0..0 } else { self.range(number) })
+            .collect())
+    }
+
+    fn range(&self, number: u32) -> Range<usize> {
+        let start = self.entries.partition_point(|(own, _)| *own < number);
+        start..start + self.entries[start..].partition_point(|(own, _)| *own == number)
+    }
+
+    /// The entries whose key may have failed.
+    pub(super) fn null_keys(&self) -> Range<usize> {
+        self.range(NULL_KEY)
     }
 
     /// Keeps a table of the whole scan for later batches.

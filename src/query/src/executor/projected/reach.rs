@@ -1,19 +1,17 @@
-//! The nodes that a variable-length pattern reaches, each once, by breadth-first search.
-//!
-//! A shortest path repeats no relationship, so it is a match wherever any path is. The exception is the start itself: without a
-//! direction, going there and back over one relationship does not count, and a real cycle is needed.
-
-use kotoba_base::hashed::HashMap;
+//! The nodes that a variable-length pattern reaches, each once, on adjacency lists.
 
 use super::{
-    super::{batch::Batch, inbox::Inbox},
+    super::{
+        batch::Batch,
+        inbox::Inbox,
+        traversal::{NodeBitmap, Reachability},
+    },
     Step,
     hops::{Hops, Starts},
     reads::Far,
 };
 use crate::{
     error::Error,
-    graph::Direction,
     meter::MemoryReservation,
     parser::ast::Length,
     plan::Expand,
@@ -28,8 +26,8 @@ pub(crate) struct Reaching {
     /// `None`: no node has the labels of the end.
     labels: Option<Vec<Tag>>,
     starts: Starts,
-    /// A bit for each node. All are clear between two searches.
-    visited: Vec<u64>,
+    /// Empty between two searches.
+    visited: Option<NodeBitmap>,
     /// The matches of the previous row that have not been passed on, the nearest last.
     found: Vec<DenseId>,
     charged: usize,
@@ -94,26 +92,32 @@ impl Reaching {
                     .is_some_and(|labels| labels.is_empty() || projection.nodes.has_tags(node, labels))
         };
         let wants_one = expand.into || !step.live.has(expand.to);
-        if self.visited.is_empty() {
+        if self.visited.is_none() {
             memory.add(projection.nodes.id_bound() / 8, NAME, &run.meter)?;
-            self.visited = vec![0; projection.nodes.id_bound() / 64];
         }
-        let mut visit = |node: DenseId| {
-            let (word, bit) = (&mut self.visited[node as usize / 64], 1 << (node % 64));
-            std::mem::replace(word, *word | bit) & bit == 0
-        };
-        let mut queue = vec![from];
-        visit(from);
-        // The next node to expand, where its depth ends, and how many nodes have been tested as ends.
-        let (mut next, mut level_end, mut depth, mut tested, mut returns) = (0, 1, 0, 1, length.min == 0);
-        while next < queue.len() && depth < max && !(wants_one && returns && is_end(from)) {
-            let mut examined = 0;
+        let visited = self.visited.take().unwrap_or_else(|| NodeBitmap::new(projection.nodes.id_bound()));
+        let mut search = Reachability::new(&from, expand.direction, length.min > 0 && is_end(from), visited);
+        let (mut queue, mut branches) = (vec![from], vec![None]);
+        let mut found = Vec::from_iter((length.min == 0).then_some(from));
+        // The next node to expand, where its level ends, and how many nodes have been tested as ends.
+        let (mut next, mut level_end, mut depth, mut tested) = (0, 1, 0, 0);
+        while next < queue.len() && depth < max {
+            if wants_one
+                && found[std::mem::replace(&mut tested, found.len())..].iter().any(|node| is_end(*node))
+            {
+                break;
+            }
+            let (branch, is_last_level, mut examined) = (branches[next], depth + 1 == max, 0);
             self.hops.prefetch(&queue, next, true);
             self.hops.links(queue[next]).for_each(|link| {
                 examined += 1;
-                returns |= link.node == from && expand.direction != Direction::Both;
-                if visit(link.node) {
+                let visit = search.visit(branch, (&link.relationship, &link.node), is_last_level);
+                if visit.is_new {
+                    found.push(link.node);
+                }
+                if visit.expands {
                     queue.push(link.node);
+                    branches.push(branch.or(Some(link.relationship)));
                 }
             });
             run.meter.tick(4 + examined / 2)?;
@@ -122,60 +126,19 @@ impl Reaching {
             if next == level_end {
                 (level_end, depth) = (queue.len(), depth + 1);
             }
-            if queue.capacity() > self.charged {
-                memory.add((queue.capacity() - self.charged) * size_of::<DenseId>(), NAME, &run.meter)?;
-                self.charged = queue.capacity();
-            }
-            if wants_one
-                && queue[std::mem::replace(&mut tested, queue.len())..].iter().any(|node| is_end(*node))
-            {
-                break;
+            let bytes =
+                (found.capacity() + 3 * queue.capacity()) * size_of::<DenseId>() + search.branch_bytes();
+            if bytes > self.charged {
+                memory.add(bytes - self.charged, NAME, &run.meter)?;
+                self.charged = bytes;
             }
         }
-        queue.iter().for_each(|node| self.visited[*node as usize / 64] = 0);
+        self.visited.insert(search.visited).clear(&found);
         run.reads.hops(expand, &queue[..next], Far::Any, step);
-        let is_cyclic = || {
-            Ok::<_, Error>(
-                expand.direction == Direction::Both && has_cycle(&self.hops, expand, from, max, step)?,
-            )
-        };
-        let has_start = is_end(from) && (returns || is_cyclic()?);
-        queue.retain(|node| if *node == from { has_start } else { is_end(*node) });
-        queue.truncate(if wants_one { 1 } else { usize::MAX });
-        queue.reverse();
-        self.found = queue;
+        found.retain(|node| is_end(*node));
+        found.truncate(if wants_one { 1 } else { usize::MAX });
+        found.reverse();
+        self.found = found;
         Ok(())
     }
-}
-
-/// Whether a node lies on an undirected cycle of at most `max` relationships: two branches of a search from it meet.
-fn has_cycle(hops: &Hops, expand: &Expand, start: DenseId, max: u64, step: Step<'_>) -> Result<bool, Error> {
-    // For each node, the first relationship of the way to it, and the length of that.
-    let mut reached: HashMap<DenseId, (DenseId, u64)> = HashMap::default();
-    let (mut queue, mut next, mut memory) = (vec![start], 0, step.run.meter.reserve(0, NAME)?);
-    while let Some(node) = queue.get(next).copied() {
-        let known = reached.get(&node).copied();
-        let depth = known.map_or(0, |(_, depth)| depth);
-        if 2 * depth >= max {
-            break;
-        }
-        step.run.reads.hops(expand, &[node], Far::Any, step);
-        for link in hops.links(node) {
-            step.run.meter.tick(2)?;
-            let branch = known.map_or(link.relationship, |(branch, _)| branch);
-            match reached.get(&link.node) {
-                _ if link.node == start && (node == start || link.relationship != branch) => return Ok(true),
-                _ if link.node == start => {}
-                Some((other, length)) if *other != branch && depth + length < max => return Ok(true),
-                Some(_) => {}
-                None => {
-                    memory.grow(4 * size_of::<(DenseId, (DenseId, u64))>())?;
-                    reached.insert(link.node, (branch, depth + 1));
-                    queue.push(link.node);
-                }
-            }
-        }
-        next += 1;
-    }
-    Ok(false)
 }

@@ -53,6 +53,8 @@ struct Probes {
     keys: Vec<Column>,
     /// The lower bound, the upper bound and the prefix.
     bounds: [Option<Column>; 3],
+    /// The input rows for which a speculative value may have failed.
+    failed_rows: Vec<u32>,
     memory: MemoryReservation,
 }
 
@@ -74,6 +76,11 @@ impl Seeking {
             };
             (self.input, self.probes, self.next, self.ranges) = (input, probes, 0, Vec::new());
             match &seek.index {
+                _ if !self.probes.failed_rows.is_empty() => {
+                    run.reads.scan(&seek.scan, step);
+                    self.table =
+                        Some(JoinTable::take(seek, &self.probes.keys, self.probes.rows.len(), step)?);
+                }
                 Some(index) => {
                     self.ranges = self.probes.seek(index, run)?;
                     self.entries = self.read_short_range(seek, index, step)?;
@@ -97,9 +104,22 @@ impl Seeking {
         if let Some(mut table) = self.table.take() {
             self.ranges = table.probe(&self.probes.keys, self.probes.rows.len(), step)?;
             self.entries = Some(Arc::clone(&table.entries));
+            if seek.is_speculative() && run.env().memo.has_failed_speculation.get() {
+                self.join_failures(&table);
+            }
             table.put_back(step);
         }
         Ok(Some(self.pass_on(seek, step)?))
+    }
+
+    /// Joins each key or value that has failed with the whole other side. The filter raises the error if such a row is a match otherwise.
+    fn join_failures(&mut self, table: &JoinTable) {
+        let Probes { rows, failed_rows, .. } = &mut self.probes;
+        let mut joined = Vec::from_iter(rows.iter().copied().zip(self.ranges.drain(..)));
+        joined.extend(rows.iter().map(|row| (*row, table.null_keys())));
+        joined.extend(failed_rows.iter().map(|row| (*row, 0..table.entries.len())));
+        joined.sort_by_key(|(row, _)| *row);
+        (*rows, self.ranges) = joined.into_iter().unzip();
     }
 
     /// Replaces a scan of the `ordered` index by the sorted entities of [`Seek::range`], if sorting them is cheaper than passing
@@ -224,6 +244,15 @@ impl Probes {
         let bounds = bound_columns(seek.index.as_ref(), evaluator)?;
         let mut probes =
             Self { rows: (0..evaluator.batch.len() as u32).collect(), keys, bounds, ..Self::default() };
+        if evaluator.run.env().memo.has_failed_speculation.get() {
+            let sides = || seek.values.iter().zip(&probes.keys);
+            let has_failed = |row: &u32| {
+                sides().any(|(value, column)| {
+                    matches!(value, Expr::Speculative(..)) && column.is_null(*row as usize)
+                })
+            };
+            probes.failed_rows = probes.rows.iter().copied().filter(has_failed).collect();
+        }
         if seek.is_one_of {
             probes.unwind_last_key(evaluator.run)?;
         }

@@ -1,8 +1,4 @@
-//! One shortest path between two nodes, by breadth-first search from both.
-//!
-//! The side with the smaller frontier goes a whole step at a time, so the first node that both reach lies on a shortest path.
-
-use kotoba_base::hashed::HashMap;
+//! `shortestPath()` without conditions, on adjacency lists.
 
 use super::{
     super::{
@@ -10,6 +6,7 @@ use super::{
         batch::{Batch, Column},
         entities::Detail,
         inbox::Inbox,
+        traversal::{BidirectionalSearch, Neighbour},
         var_length_expand::put_way,
     },
     Step,
@@ -19,13 +16,15 @@ use super::{
 use crate::{
     error::Error,
     eval::Values,
-    parser::ast::Length,
+    parser::ast::{Length, Shortest},
     plan::Expand,
-    projection::{DenseId, EntityKind, Link, NO_ID},
+    projection::{DenseId, EntityKind, NO_ID},
     value::Value,
 };
 
 const NAME: &str = "shortestPath()";
+/// What a search keeps for a step.
+const STEP_BYTES: usize = 64;
 
 pub(super) fn advance(
     inbox: &mut Inbox,
@@ -48,7 +47,7 @@ fn paths(input: &Batch, expand: &Expand, length: Length, step: Step<'_>) -> Resu
         let links = match from == to {
             _ if from == NO_ID || to == NO_ID => None,
             true => (length.min == 0).then(Vec::new),
-            false => search(&sides, [from, to], length.max.unwrap_or(u64::MAX), step)?,
+            false => search(&sides, [from, to], length.max, step)?,
         };
         let Some(links) = links else { continue };
         let node = |id| {
@@ -58,9 +57,9 @@ fn paths(input: &Batch, expand: &Expand, length: Length, step: Step<'_>) -> Resu
                 None
             }
         };
-        let hop = |link: &Link| match (
-            run.entity(EntityKind::Relationship, link.relationship, Detail::Whole),
-            node(link.node),
+        let hop = |&(relationship, far): &(DenseId, DenseId)| match (
+            run.entity(EntityKind::Relationship, relationship, Detail::Whole),
+            node(far),
         ) {
             (Value::Relationship(relationship), Some(node)) => Some((relationship, node)),
             _ => None,
@@ -83,54 +82,31 @@ fn paths(input: &Batch, expand: &Expand, length: Length, step: Step<'_>) -> Resu
     run.unless_missing(batch)
 }
 
-/// The links of a shortest path from the first end to the second.
+/// The steps of a shortest path from the first end to the second.
 fn search(
     sides: &[(&Expand, Hops); 2],
-    ends: [DenseId; 2],
-    max: u64,
+    [from, to]: [DenseId; 2],
+    max_length: Option<u64>,
     step: Step<'_>,
-) -> Result<Option<Vec<Link>>, Error> {
-    // For each node that a side has reached, the link back towards its end.
-    let mut reached = ends.map(|end| HashMap::from_iter([(end, Link { node: NO_ID, relationship: NO_ID })]));
-    let (mut frontiers, mut memory) = (ends.map(|end| vec![end]), step.run.meter.reserve(0, NAME)?);
-    for _ in 0..max {
-        let side = usize::from(frontiers[1].len() < frontiers[0].len());
-        let ((expand, hops), frontier) = (&sides[side], std::mem::take(&mut frontiers[side]));
-        if frontier.is_empty() {
-            break;
-        }
+) -> Result<Option<Vec<Neighbour<DenseId, DenseId>>>, Error> {
+    let mut search = BidirectionalSearch::new(from, to, Shortest::One);
+    let mut memory = step.run.meter.reserve(0, NAME)?;
+    while search.is_open(max_length) {
+        let end = BidirectionalSearch::cheaper_end([&search]);
+        let ((expand, hops), frontier) = (&sides[end as usize], search.next_level(end));
         step.run.reads.hops(expand, &frontier, Far::Any, step);
         for near in frontier {
-            let degree = hops.degree(near);
+            let (degree, mut kept) = (hops.degree(near), 0);
             step.run.meter.tick(4 + 2 * degree)?;
             step.run.count_hits(step.place, degree);
-            let before = frontiers[side].len();
-            for Link { node, relationship } in hops.links(near) {
-                if let std::collections::hash_map::Entry::Vacant(entry) = reached[side].entry(node) {
-                    entry.insert(Link { node: near, relationship });
-                    frontiers[side].push(node);
-                    if reached[1 - side].contains_key(&node) {
-                        return Ok(Some(path_through(node, &reached)));
-                    }
+            for link in hops.links(near) {
+                kept += usize::from(search.visit(end, &near, (&link.relationship, &link.node)));
+                if search.has_path() {
+                    return Ok(search.paths().next().map(|(_, steps)| steps));
                 }
             }
-            memory.grow((frontiers[side].len() - before) * 4 * size_of::<(DenseId, Link)>())?;
+            memory.grow(kept * STEP_BYTES)?;
         }
     }
     Ok(None)
-}
-
-fn path_through(middle: DenseId, reached: &[HashMap<DenseId, Link>; 2]) -> Vec<Link> {
-    let way_back = |side: usize| {
-        let links = std::iter::successors(Some(reached[side][&middle]), move |link| {
-            reached[side].get(&link.node).copied()
-        });
-        links.take_while(|link| link.node != NO_ID)
-    };
-    let mut entered = middle;
-    let forwards = |link: Link| Link { node: std::mem::replace(&mut entered, link.node), ..link };
-    let mut path: Vec<Link> = way_back(0).map(forwards).collect();
-    path.reverse();
-    path.extend(way_back(1));
-    path
 }

@@ -196,15 +196,14 @@ impl<'a> Solver<'a> {
 
     /// Gives a missing node the equalities whose values are known. One between two missing nodes goes to the later.
     fn sort_equalities(&mut self) {
-        // The value of a seek has no row to defer its error with, and a connected pattern needs no second seek.
-        let is_connected = self.pattern.relationships.len() + 1 >= self.pattern.nodes.len()
-            && self.pattern.relationships.iter().all(|edge| edge.shortest.is_none());
         for condition in std::mem::take(&mut self.pattern.conditions) {
             let usable = |own: &Predicate<'_>| {
                 own.test == Test::Equal
                     && own.is_whole
                     && self.is_ready(own.value)
-                    && !(is_connected && own.value.may_fail_on(&self.entities))
+
+// The value of a seek has no row to defer its error with, so it waits for the hops that may rule its row out.
+&& !(own.value.may_fail_on(&self.entities) && self.has_open_hops())
             };
             let mut predicates = Predicate::all_of(&condition).into_iter().filter(usable);
             match predicates.find_map(|own| Some((self.missing_node(own.slot)?, own))) {
@@ -214,6 +213,14 @@ impl<'a> Solver<'a> {
                 None => self.pattern.conditions.push(condition),
             }
         }
+    }
+
+    fn has_open_hops(&self) -> bool {
+        self.pattern.relationships.iter().any(|edge| {
+            edge.shortest.is_none()
+                && self.missing.contains(&edge.slot)
+                && (self.is_known(edge.left) || self.is_known(edge.right))
+        })
     }
 
     fn missing_node(&self, slot: Slot) -> Option<usize> {

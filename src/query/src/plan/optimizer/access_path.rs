@@ -115,16 +115,19 @@ impl AccessPaths<'_> {
                 .clone()
                 .map(|predicate| Expr::property(scan.slot, Arc::clone(predicate.property)))
                 .collect(),
-            values: equalities.clone().map(|predicate| predicate.value.clone()).collect(),
+            values: chosen
+                .equalities
+                .iter()
+                .map(|(place, own, _)| speculative(own.value, conditions, *place))
+                .collect(),
             is_one_of: equalities.clone().any(|predicate| predicate.test == Test::OneOf),
             index: built.map(Candidate::index_scan),
             range: range.filter(is_built).map(Candidate::index_scan),
             scan,
         };
-        let mut done: Vec<usize> =
+        let done: Vec<usize> =
             chosen.equalities.iter().filter(|(_, own, _)| own.is_whole).map(|(place, ..)| *place).collect();
-        done.sort_unstable();
-        done.into_iter().rev().for_each(|place| drop(conditions.remove(place)));
+        remove_checked(conditions, done, &seek);
         Projected::Seek(Box::new(seek))
     }
 
@@ -229,26 +232,39 @@ fn hash_join(scan: Scan, conditions: &mut Vec<Expr>, is_ready: &dyn Fn(&Expr) ->
             && is_ready(value)
             && (conditions[..place].iter().all(guards_nothing) || key.cannot_fail(&|slot| slot == scan.slot))
         {
-            // Both sides are evaluated before what may guard them. Where one then fails, it matches nothing.
-            let is_early = place > 0 || matches!(conditions[place], Expr::Speculative(..));
-            let side = |side: &Expr| {
-                if is_early && side.may_fail_on(&side.slots()) {
-                    Expr::Speculative(side.clone().into(), None)
-                } else {
-                    side.clone()
-                }
-            };
-            let (keys, values) = (vec![side(key)], vec![side(value)]);
-            conditions.remove(place);
-            return Projected::Seek(Box::new(Seek {
+            let [key, value] = [key, value].map(|side| speculative(side, conditions, place));
+            let seek = Seek {
                 scan,
-                keys,
-                values,
+                keys: vec![key],
+                values: vec![value],
                 is_one_of: false,
                 index: None,
                 range: None,
-            }));
+            };
+            remove_checked(conditions, vec![place], &seek);
+            return Projected::Seek(Box::new(seek));
         }
     }
     Projected::Scan(scan)
+}
+
+/// A side of the equality at a place, for a seek. That evaluates it before what may guard it, so its errors are deferred.
+fn speculative(side: &Expr, conditions: &[Expr], place: usize) -> Expr {
+    let is_early = place > 0 || matches!(conditions[place], Expr::Speculative(..));
+    if is_early && side.may_fail_on(&side.slots()) {
+        Expr::Speculative(side.clone().into(), None)
+    } else {
+        side.clone()
+    }
+}
+
+/// Removes the conditions that a seek checks. One whose speculation has failed returns too much, and leaves them to its filter.
+fn remove_checked(conditions: &mut Vec<Expr>, mut places: Vec<usize>, seek: &Seek) {
+    places.sort_unstable();
+    for place in places.into_iter().rev() {
+        let condition = conditions.remove(place);
+        if seek.is_speculative() {
+            conditions.insert(place, Expr::Recheck(condition.into()));
+        }
+    }
 }

@@ -6,7 +6,7 @@
 use crate::{
     eval::{Aggregate, AggregateKind},
     graph::Direction,
-    plan::{Expand, Expr, Operator, Plan, Projected, Rollup, SlotSet, Traversal},
+    plan::{Expand, Expr, Operator, Plan, Projected, Rollup, Slot, SlotSet, Traversal, paging::source_slot},
 };
 
 /// Steps up to which a depth-first search may come before a `LIMIT`. A deeper one could wander far from the nearest matches.
@@ -33,6 +33,8 @@ pub(crate) struct Annotation {
     pub(crate) is_columnar: bool,
     /// A `Top` gets its rows in the order of its first key.
     pub(crate) is_presorted: bool,
+    /// A `Top` sorts first by the entities that the plan's first operator puts into this slot. Those beyond its cutoff are dropped there.
+    pub(crate) cutoff_slot: Option<Slot>,
 }
 
 impl Default for Demand {
@@ -81,7 +83,7 @@ impl Analysis {
             };
             backwards.push((
                 operator,
-                Annotation { demand: output, is_columnar, is_presorted: false },
+                Annotation { demand: output, is_columnar, ..Annotation::default() },
                 inner,
             ));
         }
@@ -90,7 +92,11 @@ impl Analysis {
         let mut annotations = Vec::new();
         for (operator, annotation, inner) in backwards.into_iter().rev() {
             let is_presorted = matches!(operator, Operator::Sort { .. }) && std::mem::take(&mut is_sorted);
-            annotations.push(Annotation { is_presorted, ..annotation });
+            annotations.push(Annotation {
+                is_presorted,
+                cutoff_slot: cutoff_slot(plan, &operator),
+                ..annotation
+            });
             annotations.extend(inner);
             plan.push(operator);
         }
@@ -177,6 +183,12 @@ impl Analysis {
         input.live.extend(reads.filter(|slot| !own.contains(slot)));
         (input, annotations)
     }
+}
+
+fn cutoff_slot(before: &[Operator], operator: &Operator) -> Option<Slot> {
+    let Operator::Sort { keys, limit: Some(_), .. } = operator else { return None };
+    let [Operator::Projected(first), between @ ..] = before else { return None };
+    source_slot(keys.first()?, between).filter(|slot| first.outputs().contains(slot))
 }
 
 /// The cheapest operator that meets a demand. `None`: none is needed.

@@ -171,7 +171,7 @@ fn wanted_order(before: &Plan, slot: Slot, pending: &Pending) -> WantedOrder {
         match operator {
             Operator::Extend(values) => aliases.extend(values),
             Operator::Filter(_) | Operator::Expand(_) | Operator::Rollup { .. } => {}
-            Operator::Sort { keys, limit: Some(_) } => {
+            Operator::Sort { keys, limit: Some(_), .. } => {
                 let key = &keys[0];
                 let alias = aliases.iter().find(|(alias, _)| key.value == Expr::Slot(*alias));
                 let (owner, property) = alias.map_or(&key.value, |(_, value)| value).as_property()?;

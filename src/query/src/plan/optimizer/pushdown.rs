@@ -175,7 +175,7 @@ fn average(sum: Expr, count: Expr) -> Expr {
 }
 
 fn sorted(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
-    let [Operator::Sort { keys, limit }, behind @ ..] = plan else { return None };
+    let [Operator::Sort { keys, limit, .. }, behind @ ..] = plan else { return None };
     let read = read_by(behind).unwrap_or_else(|| writer.slots.keys().copied().collect());
     let first = writer.slots.keys().chain(&read).max()? + 1;
     let mut columns = writer.slots.clone();
@@ -192,7 +192,8 @@ fn sorted(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
     };
     // Later operators count on the keys' slots to be free.
     let clear = Operator::Project { keep: first, items: Vec::new(), names: None };
-    let rest = [&[Operator::Sort { keys, limit: limit.clone() }, clear], behind].concat();
+    let rest =
+        [&[Operator::Sort { keys, limit: limit.clone(), is_best_effort: false }, clear], behind].concat();
     Some(Ending { is_distinct: false, columns, tail, rest })
 }
 
