@@ -197,13 +197,12 @@ impl<'a> Solver<'a> {
     /// Gives a missing node the equalities whose values are known. One between two missing nodes goes to the later.
     fn sort_equalities(&mut self) {
         for condition in std::mem::take(&mut self.pattern.conditions) {
+            // The value of a seek has no row to defer its error with, so it waits for the hops that may rule its row out.
             let usable = |own: &Predicate<'_>| {
                 own.test == Test::Equal
                     && own.is_whole
                     && self.is_ready(own.value)
-
-// The value of a seek has no row to defer its error with, so it waits for the hops that may rule its row out.
-&& !(own.value.may_fail_on(&self.entities) && self.has_open_hops())
+                    && !(own.value.may_fail_on(&self.entities) && self.has_open_hops())
             };
             let mut predicates = Predicate::all_of(&condition).into_iter().filter(usable);
             match predicates.find_map(|own| Some((self.missing_node(own.slot)?, own))) {
