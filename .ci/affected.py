@@ -20,12 +20,12 @@ FACADE = "kotoba-db-cluster"
 LEAVES = {"tests", "examples", "corpus", "seeds"}
 # Files outside of a package that it compiles or its tests read.
 READERS = {
-    "docs/embedding.md": f"{FACADE}-service",
-    "docs/host.md": f"{FACADE}-service",
+    "docs/engine/embedding.md": f"{FACADE}-service",
+    "docs/engine/host.md": f"{FACADE}-service",
     "docs/errors/": f"{FACADE}-rpc",
-    "docs/functions.md": f"{FACADE}-query",
+    "docs/reference/functions.md": f"{FACADE}-query",
     "docs/histories.md": "kotoba-sim",
-    "docs/procedures.md": f"{FACADE}-query",
+    "docs/reference/procedures.md": f"{FACADE}-query",
     "examples/kv/": "kotoba-sim",
     "tests/golden/released-flags.txt": f"{FACADE}-cli",
     "tests/golden/wal/": f"{FACADE}-storage",

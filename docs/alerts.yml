@@ -1,4 +1,4 @@
-# Alerts on the metrics of docs/monitoring.md, for Prometheus' `rule_files`. One job is one cluster, and its name begins with
+# Alerts on the metrics of docs/operate/monitoring.md, for Prometheus' `rule_files`. One job is one cluster, and its name begins with
 # "kotoba". An alert about a symptom is silent while one about its cause fires, and for a while after.
 groups:
   - name: kotoba
@@ -61,7 +61,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "leaders and clients have left {{ $labels.node }}: {{ $labels.cause }}"
-          next: "Repair it before another node fails: docs/availability.md. It returns to service by itself."
+          next: "Repair it before another node fails: docs/operate/availability.md. It returns to service by itself."
       - alert: KotobaLinkBroken
         expr: max by (job, node, peer, cause) (kotoba_link_broken)
         for: 1m

@@ -51,7 +51,7 @@ pub struct Request {
 /// field that serde skips is forgotten there. A panic in any method is a violation like any other.
 /// A run may have several groups; each then has a machine of its own.
 ///
-/// `docs/your-own-state-machine.md` goes through an implementation.
+/// `docs/engine/your-own-state-machine.md` goes through an implementation.
 pub trait Machine: Clone + Debug + Default + Serialize + DeserializeOwned {
     /// What clients ask for: it is what the log holds, serialised.
     type Operation: Clone + Debug + PartialEq + Serialize + DeserializeOwned;

@@ -1,5 +1,5 @@
 //! Cypher, tested from outside: the `.feature` files below this directory, openCypher's TCK, and random statements.
-//! `docs/testing.md` lists the steps of feature files and the environment variables.
+//! `docs/internals/testing.md` lists the steps of feature files and the environment variables.
 
 #[cfg(feature = "node")]
 mod cluster;

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial.md`, and compares what they print with the page.
+//! Runs the commands of `docs/start/tutorial.md`, and compares what they print with the page.
 
 use std::{
     env,
@@ -12,7 +12,7 @@ use crate::{
     program,
 };
 
-const PAGE: &str = include_str!("../../docs/tutorial.md");
+const PAGE: &str = include_str!("../../docs/start/tutorial.md");
 const START: &str = "kotoba-cluster\n";
 
 /// Each command of the console blocks, and the lines that the page shows below it.

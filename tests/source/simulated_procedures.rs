@@ -70,7 +70,8 @@ fn matches(pattern: &str, name: &str) -> bool {
 fn each_procedure_is_simulated_or_has_a_reason() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     // Another test keeps this page equal to the registry.
-    let (page, workloads) = (sources(&root.join("docs/procedures.md")), sources(&root.join("sim/src")));
+    let (page, workloads) =
+        (sources(&root.join("docs/reference/procedures.md")), sources(&root.join("sim/src")));
     let registered =
         page.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split('`').next()?.split_once('(')?.0));
     let uncalled = Vec::from_iter(registered.filter(|name| !workloads.contains(&format!("CALL {name}("))));

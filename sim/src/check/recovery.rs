@@ -139,7 +139,7 @@ fn matches(kept: Option<&Durable>, found: Option<&RecoveredGroup>) -> bool {
 }
 
 /// Whether a hard state is the one before, the one after, or one on the way: a torn batch may leave
-/// a newer one in its second copy, which is kept (`docs/wal-format.md`).
+/// a newer one in its second copy, which is kept (`docs/internals/wal-format.md`).
 fn lies_between(found: HardState, before: Option<&Durable>, after: Option<&Durable>) -> bool {
     let rank = |state: HardState| (state.term, state.vote.is_some(), state.promise);
     let state = |kept: Option<&Durable>| kept.map(|kept| kept.hard_state).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `regions`: the figures of `docs/regions.md`.
+//! `regions`: the figures of `docs/operate/regions.md`.
 
 use super::{
     CommandError,

@@ -1,4 +1,4 @@
-//! `scaling`: the message counts of `docs/scaling.md`.
+//! `scaling`: the message counts of `docs/operate/scaling.md`.
 
 use super::{
     CommandError,

@@ -1,7 +1,7 @@
 //! The write-ahead log alone: its writer, cache, reader and recovery, against a model that knows every byte.
 //!
 //! A cluster repairs or hides much of what its log gets wrong. Here every read and every recovery must give exactly what the model
-//! has, and damage must cost no more than `docs/wal-format.md` says.
+//! has, and damage must cost no more than `docs/internals/wal-format.md` says.
 
 mod damage;
 mod model;

@@ -25,7 +25,7 @@ impl<M: StateMachine> World<M> {
     /// Damages a disk where it can be told from a torn tail: anywhere but in the last batch.
     pub(super) fn damage(&mut self, at: usize) {
         let number = self.hosts[at].number;
-        // A second one may hit what tells of the first (`docs/wal-format.md`).
+        // A second one may hit what tells of the first (`docs/internals/wal-format.md`).
         if self.hosts[at].damage != Damage::None {
             return;
         }

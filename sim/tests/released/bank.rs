@@ -11,7 +11,7 @@
 //! cargo run --release -p kotoba-sim --example bank -- --bug
 //! ```
 //!
-//! `docs/your-own-state-machine.md` goes through it.
+//! `docs/engine/your-own-state-machine.md` goes through it.
 
 #![expect(clippy::print_stdout, reason = "an example talks to the person who runs it")]
 

@@ -29,7 +29,7 @@ pub const fn unknown_variant() -> ! {
     panic!("a variant has no arm")
 }
 
-/// Whether a known bug is to be made here, to see that the tests find it (see `docs/testing.md`).
+/// Whether a known bug is to be made here, to see that the tests find it (see `docs/internals/testing.md`).
 #[cfg(not(kotoba_mutants))]
 #[macro_export]
 macro_rules! mutant {

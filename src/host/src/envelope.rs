@@ -1,4 +1,4 @@
-//! The packets between hosts. `docs/host.md` has the byte layout.
+//! The packets between hosts. `docs/engine/host.md` has the byte layout.
 
 use alloc::{boxed::Box, vec::Vec};
 

@@ -5,7 +5,7 @@
 //! repair, snapshots, compaction, membership changes and linearizable reads. [`Host`] does the same for many groups. Neither
 //! has a thread, a socket or a clock, and the simulator runs this code under all its faults.
 //!
-//! `docs/host.md` in the repository is the guide: real files and threads, outcomes, members, failures and formats.
+//! `docs/engine/host.md` in the repository is the guide: real files and threads, outcomes, members, failures and formats.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,7 @@
 //! A replicated service: any member takes any request, and each command is applied once. It must not depend on the graph database.
 //!
 //! [`Service`] adds forwarding, retries, client sessions and members' addresses to a [`Host`](kotoba_host::Host), without I/O.
-//! With the feature `server`, `Server` runs it on tokio and tonic. `docs/embedding.md` in the repository is the guide.
+//! With the feature `server`, `Server` runs it on tokio and tonic. `docs/engine/embedding.md` in the repository is the guide.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The packets between the members of a service. `docs/host.md` has the byte layout. Variants are only added at the end.
+//! The packets between the members of a service. `docs/engine/host.md` has the byte layout. Variants are only added at the end.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},

@@ -2,7 +2,7 @@
 //! accept clients' connections, nor write to a partition except through its log.
 //!
 //! Any node coordinates the transactions that its clients begin. It reads from the partitions' leaders, buffers the write set until
-//! the commit, and proposes the commit's entries to the partitions. `docs/transactions.md` has the protocol.
+//! the commit, and proposes the commit's entries to the partitions. `docs/internals/transactions.md` has the protocol.
 // The simulator's `tokio::time::Instant` is the standard library's by another name, and no real time.
 #![cfg_attr(madsim, allow(clippy::disallowed_methods))]
 #![allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]

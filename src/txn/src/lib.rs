@@ -19,7 +19,7 @@
 //! | [`LockTable`] | advisory locks, on which contending transactions queue |
 //!
 //! This module does no I/O. The caller fetches timestamps, proposes entries until their outcome is known, and reads rows.
-//! `docs/transactions.md` has the rules and their reasons.
+//! `docs/internals/transactions.md` has the rules and their reasons.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The code of `docs/embedding.md` and `docs/host.md`, on real files and threads.
+//! The code of `docs/engine/embedding.md` and `docs/engine/host.md`, on real files and threads.
 #![allow(clippy::disallowed_methods, clippy::print_stderr, reason = "an application has threads and a clock")]
 
 use std::{
@@ -12,7 +12,7 @@ use std::{
 use kotoba_db_cluster::{host::*, service::Settings};
 
 const PAGES: &str =
-    concat!(include_str!("../../../docs/embedding.md"), include_str!("../../../docs/host.md"));
+    concat!(include_str!("../../../docs/engine/embedding.md"), include_str!("../../../docs/engine/host.md"));
 
 #[derive(Clone, Debug, Default)]
 struct Lines(Vec<Bytes>);

@@ -1,4 +1,4 @@
-//! Three regions with a client each: every figure of `docs/regions.md` is measured here and held against its bound.
+//! Three regions with a client each: every figure of `docs/operate/regions.md` is measured here and held against its bound.
 //!
 //! First region A has all voters, and B and C a learner each. Then every region has one voter. In both layouts each region
 //! loses its power once. Time passes in the network, the disks and timers; the processor takes none.
@@ -56,7 +56,7 @@ impl Region {
         }
     }
 
-    /// The defaults, and the election delays that `docs/regions.md` recommends.
+    /// The defaults, and the election delays that `docs/operate/regions.md` recommends.
     pub(super) fn tuning(self) -> RaftTuning {
         let delay = match self {
             A => 0,

@@ -1,4 +1,4 @@
-//! The format of snapshot files. `docs/host.md` has the byte layout.
+//! The format of snapshot files. `docs/engine/host.md` has the byte layout.
 //!
 //! A file is a sequence of blocks, each followed by a checksum that is seeded with the previous one. So any block can be
 //! verified alone, and the last checksum covers the whole snapshot. It serves as the [`SnapshotId`], by which a receiver

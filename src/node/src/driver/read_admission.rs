@@ -1,5 +1,5 @@
 //! Admits transactions' readers to the partitions that this node leads, and keeps later writes above their timestamps. [`ReadTracker`]
-//! has the rules, and `docs/transactions.md` the reasons.
+//! has the rules, and `docs/internals/transactions.md` the reasons.
 
 use std::sync::Arc;
 

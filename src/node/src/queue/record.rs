@@ -1,4 +1,4 @@
-//! What the queue's log holds: a line of an account each. Drawn in `docs/wal-format.md`.
+//! What the queue's log holds: a line of an account each. Drawn in `docs/internals/wal-format.md`.
 
 use bytes::Bytes;
 use kotoba_rpc::error::{ClusterError, ErrorCode};

@@ -1,4 +1,4 @@
-//! Named graphs and their algorithms, under the names of Neo4j's Graph Data Science library. `docs/algorithms.md` has the rules.
+//! Named graphs and their algorithms, under the names of Neo4j's Graph Data Science library. `docs/guide/algorithms.md` has the rules.
 //!
 //! | module | is for |
 //! |---|---|

@@ -75,7 +75,7 @@ fn of_catalog() -> Vec<Procedure> {
     vec![
         procedure(
             &format!("gds.graph.project(graphName :: STRING, {native}, {CONFIGURATION}) :: ({native}, {PROJECTED})"),
-            "Makes a [named graph](algorithms.md) of some labels and types.",
+            "Makes a [named graph](../guide/algorithms.md) of some labels and types.",
             Effect::Irreversible,
             handler!(projection::project),
         )

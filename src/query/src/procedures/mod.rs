@@ -2,7 +2,7 @@
 //!
 //! | module | is for |
 //! |---|---|
-//! | `registry` | the built-in procedures; `docs/procedures.md` is generated from it |
+//! | `registry` | the built-in procedures; `docs/reference/procedures.md` is generated from it |
 //! | `cypher/` | the bodies that are written in Cypher, and run as subqueries |
 //! | `graph` | the procedures that the graph runs itself |
 //! | `handler` | the bodies whose rows are made as they are taken |

@@ -68,12 +68,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "apoc.import.json(file :: STRING, config = {} :: MAP) :: (file :: STRING, source :: STRING, format :: STRING, nodes :: INTEGER, \
          relationships :: INTEGER, properties :: INTEGER, rows :: INTEGER, done :: BOOLEAN)",
-        "Creates the entities of `apoc.export.json`, in one transaction. Takes `importIdName` and `cleanup`. Use [`import`](import.md) for large files.",
+        "Creates the entities of `apoc.export.json`, in one transaction. Takes `importIdName` and `cleanup`. Use [`import`](../import.md) for large files.",
         Writes(include_str!("cypher/import_json.cypher")),
     ),
     (
         "apoc.load.json(url :: STRING, path = '' :: STRING, config = {} :: MAP) :: (value :: MAP)",
-        "The objects of a file that [`LOAD CSV`](load-csv.md) may read. Takes `failOnError`, and no path.",
+        "The objects of a file that [`LOAD CSV`](../guide/load-csv.md) may read. Takes `failOnError`, and no path.",
         Reader(handler!(json::load), Benefit::None),
     ),
     (
@@ -165,7 +165,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.awaitIndex(indexName :: STRING, timeOutSeconds = 300 :: INTEGER) :: ()",
-        "Waits until this node has built a [search index](search.md). An index is usable before that too.",
+        "Waits until this node has built a [search index](../guide/search.md). An index is usable before that too.",
         Rust(Native::AwaitIndexes),
     ),
     (
@@ -175,7 +175,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.changes(from = null :: ANY, to = null :: ANY) :: (cursor :: STRING, timestamp :: INTEGER, time :: ANY, operation :: STRING, kind :: STRING, elementId :: STRING, version :: STRING, type :: STRING, start :: STRING, end :: STRING, before :: MAP, after :: MAP, commit :: STRING, user :: STRING)",
-        "The [change feed](history.md#the-change-feed), in commit order.",
+        "The [change feed](../guide/history.md#the-change-feed), in commit order.",
         Graph(GraphProcedure::Changes),
     ),
     (
@@ -201,7 +201,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.erase(entities :: ANY, options = {} :: MAP) :: (nodes :: INTEGER, relationships :: INTEGER, unknown :: LIST<STRING>, pending :: LIST<STRING>)",
-        "[Erases](history.md#erasure) entities from the graph, its history and all files. `{key: …}` names a node by its key. Takes `historyOnly` and `wait`.",
+        "[Erases](../guide/history.md#erasure) entities from the graph, its history and all files. `{key: …}` names a node by its key. Takes `historyOnly` and `wait`.",
         Graph(GraphProcedure::Erase),
     ),
     (
@@ -285,7 +285,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.retention() :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
-        "How long [history is kept](history.md#retention).",
+        "How long [history is kept](../guide/history.md#retention).",
         Graph(GraphProcedure::Retention),
     ),
     (
@@ -305,7 +305,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.revert(from :: ANY, to = null :: ANY, options = {} :: MAP) :: (operation :: STRING, kind :: STRING, elementId :: STRING, newElementId :: STRING)",
-        "[Undoes](history.md#undo) a commit, or the changes between two points in time. Takes `dryRun`.",
+        "[Undoes](../guide/history.md#undo) a commit, or the changes between two points in time. Takes `dryRun`.",
         Graph(GraphProcedure::Revert),
     ),
     (
@@ -333,7 +333,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.settings() :: (name :: STRING, value :: STRING, defaultValue :: STRING)",
-        "The [cluster's settings](operations.md#cluster-settings).",
+        "The [cluster's settings](../operate/operations.md#cluster-settings).",
         Graph(GraphProcedure::Settings),
     ),
     (
@@ -494,8 +494,8 @@ mod tests {
     #[test]
     fn the_reference_page_is_current() {
         let mut page = "# Procedures\n\nGenerated from `src/query/src/procedures/registry.rs`. `SHOW PROCEDURES` adds the types. `[x]` is an optional argument.\n\
-                        [algorithms.md](algorithms.md) has the graph algorithms.\n\n\
-                        | `CALL` | [effect](transactions.md#effects) | yields | |\n|---|---|---|---|\n"
+                        [algorithms.md](../guide/algorithms.md) has the graph algorithms.\n\n\
+                        | `CALL` | [effect](../internals/transactions.md#effects) | yields | |\n|---|---|---|---|\n"
             .to_owned();
         for procedure in
             built_in().filter(|procedure| !procedure.is_internal() && !gds::is_algorithm(&procedure.name))
@@ -515,13 +515,13 @@ mod tests {
             )
             .unwrap();
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/procedures.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/procedures.md");
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(path, &page).unwrap();
         }
         assert!(
             std::fs::read_to_string(path).unwrap() == page,
-            "docs/procedures.md is out of date: run this test with UPDATE_GOLDEN=1"
+            "docs/reference/procedures.md is out of date: run this test with UPDATE_GOLDEN=1"
         );
     }
 }

@@ -4,7 +4,7 @@
 //! returns, what it changes in the graph, or with which error it ends. All of that is compared. A [`Scene`] says what a
 //! transaction is: each statement is one, and what it changes is read by another.
 //!
-//! The project's own feature files use further steps, which `docs/testing.md` lists.
+//! The project's own feature files use further steps, which `docs/internals/testing.md` lists.
 
 mod expected;
 mod gherkin;

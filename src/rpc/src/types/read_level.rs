@@ -1,4 +1,4 @@
-//! Which snapshot a read-only statement gets. `docs/consistency.md` explains the levels.
+//! Which snapshot a read-only statement gets. `docs/guide/consistency.md` explains the levels.
 
 use std::{fmt, str::FromStr, time::Duration};
 

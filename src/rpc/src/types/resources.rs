@@ -96,7 +96,7 @@ impl TryFrom<String> for AllowedHost {
     }
 }
 
-/// Whether a node keeps the whole graph in memory although it has replicas of only some partitions. `docs/scaling.md` says how
+/// Whether a node keeps the whole graph in memory although it has replicas of only some partitions. `docs/operate/scaling.md` says how
 /// to choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

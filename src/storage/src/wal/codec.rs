@@ -2,7 +2,7 @@
 //!
 //! All numbers are little-endian. Every checksum is CRC-32 (IEEE) and begins with the log's id, the
 //! segment's number and the structure's own offset, so that bytes copied or misdirected from
-//! anywhere else are no valid structure. `docs/wal-format.md` draws the layout.
+//! anywhere else are no valid structure. `docs/internals/wal-format.md` draws the layout.
 
 use alloc::vec::Vec;
 

@@ -3,7 +3,7 @@
 //! A [`CommitPoint`] names a committed entry by index and term. That stays true whatever happens to the log, and by Log Matching
 //! (Raft paper, 5.3) it covers all earlier entries of any log that holds the entry. So the points need no ordering with the log's
 //! writes: they may be older or newer than the log, or lost. They are kept in two files beside the segments, which are overwritten
-//! in turn and which older programs ignore. `docs/wal-format.md` has the format.
+//! in turn and which older programs ignore. `docs/internals/wal-format.md` has the format.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 

@@ -10,7 +10,7 @@
 //! elsewhere on the disk than the damage: each batch is written together with the mark of the one
 //! before it; each segment's header says where the previous segment ends; each record counts the
 //! records of its group, so that a missing one is missed; each hard state has a second copy.
-//! `docs/wal-format.md` draws the bytes.
+//! `docs/internals/wal-format.md` draws the bytes.
 //!
 //! * [`WalWriter`] is the sans-thread writer, over any [`Disk`].
 //! * [`LogIndex`] is the driver's side: recent entries in memory, places of older ones.

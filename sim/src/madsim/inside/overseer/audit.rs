@@ -24,7 +24,7 @@ use crate::check::{Check, Verdict, Violation, durability, recovery};
 
 /// Without a change of files, the log is audited at one flush in so many.
 const AUDIT_EVERY: u64 = 32;
-/// Magic, checksum and length of a file with commit indexes (`docs/wal-format.md`).
+/// Magic, checksum and length of a file with commit indexes (`docs/internals/wal-format.md`).
 const COMMIT_HEADER_BYTES: usize = 12;
 const COMMIT_FILE_BYTES: usize = 4096;
 

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Time is counted in ticks, so a node that was paused does not blame others. Nothing here is replicated or stored, and no
-//! verdict affects safety. `docs/availability.md` has the operator's view.
+//! verdict affects safety. `docs/operate/availability.md` has the operator's view.
 
 mod alarm;
 mod disk;

@@ -25,7 +25,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     aggregate(
         "gds.graph.project(name, source, [target], [data], [options])",
         Kind::Project,
-        "makes a [named graph](algorithms.md)",
+        "makes a [named graph](../guide/algorithms.md)",
     ),
     aggregate(
         "gds.alpha.graph.project(name, source, [target], [nodeData], [relationshipData], [options])",

@@ -13,7 +13,10 @@ use super::{
 const ENTITY: Kind = Kind::NODE.or(Kind::RELATIONSHIP);
 
 pub(super) const OF_CSV: &[Function] = &[
-    Function::syntax("file()", "the URL of the current row of [`LOAD CSV`](load-csv.md); null without one"),
+    Function::syntax(
+        "file()",
+        "the URL of the current row of [`LOAD CSV`](../guide/load-csv.md); null without one",
+    ),
     Function::syntax("linenumber()", "the line of the current row; null without one"),
 ];
 

@@ -1,4 +1,4 @@
-//! The registry of functions, in tables by topic. `SHOW FUNCTIONS` and the tables of `docs/functions.md` come from it.
+//! The registry of functions, in tables by topic. `SHOW FUNCTIONS` and the tables of `docs/reference/functions.md` come from it.
 
 mod aggregates;
 pub(crate) mod apoc;

@@ -1,4 +1,4 @@
-//! Generates the tables of `docs/functions.md`.
+//! Generates the tables of `docs/reference/functions.md`.
 
 use super::{CATEGORIES, Implementation, listed};
 use crate::Statement;
@@ -14,7 +14,7 @@ fn table(category: &str) -> String {
 
 #[test]
 fn the_reference_page_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/functions.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/functions.md");
     let (found, mut heading, mut categories) = (std::fs::read_to_string(path).unwrap(), "", Vec::new());
     let paragraphs = found.split("\n\n").map(|paragraph| {
         heading = paragraph.strip_prefix("## ").unwrap_or(heading);
@@ -29,7 +29,7 @@ fn the_reference_page_is_current() {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         return std::fs::write(path, &page).unwrap();
     }
-    assert!(found == page, "docs/functions.md is out of date: run this test with UPDATE_GOLDEN=1");
+    assert!(found == page, "docs/reference/functions.md is out of date: run this test with UPDATE_GOLDEN=1");
 }
 
 #[test]

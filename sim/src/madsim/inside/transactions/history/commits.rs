@@ -18,7 +18,7 @@ use crate::{
 const OLDER_TRANSACTIONS: usize = 5;
 
 impl Historian {
-    /// The recipe of `docs/history.md` undoes an accident, and none of the single writes that follow it at once.
+    /// The recipe of `docs/guide/history.md` undoes an accident, and none of the single writes that follow it at once.
     pub(super) async fn undo_accident(&mut self) -> Verdict {
         let (mut expected, start) = (self.timeline.present(), self.timeline.changes.len());
         // The first commits in one phase, and so may share its timestamp.
