@@ -1,4 +1,4 @@
-# Alerts on the metrics of docs/operate/monitoring.md, for Prometheus' `rule_files`. One job is one cluster, and its name begins with
+# Alerts on the metrics of docs/reference/metrics.md, for Prometheus' `rule_files`. One job is one cluster, and its name begins with
 # "kotoba". An alert about a symptom is silent while one about its cause fires, and for a while after.
 groups:
   - name: kotoba

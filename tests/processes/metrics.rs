@@ -14,7 +14,7 @@ use crate::{
     transfers::rows,
 };
 
-const PAGE: &str = include_str!("../../docs/operate/monitoring.md");
+const PAGE: &str = include_str!("../../docs/reference/metrics.md");
 const EXPIRY: &str = "kotoba_tls_certificate_expiry_timestamp_seconds";
 /// Exported only while there is such a problem.
 const PROBLEMS: [&str; 2] = ["kotoba_node_sick", "kotoba_link_broken"];

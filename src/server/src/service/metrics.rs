@@ -1,7 +1,7 @@
 //! Figures for operators: what a scrape of `/metrics` gets, in the text format of Prometheus.
 //!
 //! What takes time or happens is measured where it does ([`Metrics`](kotoba_node::handle::metrics::Metrics)); what simply is, like a term, is looked up when
-//! somebody asks ([`Sight`]). `docs/operate/monitoring.md` names them all.
+//! somebody asks ([`Sight`]). `docs/reference/metrics.md` names them all.
 
 use std::{
     fmt,
