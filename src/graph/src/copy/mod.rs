@@ -1,5 +1,5 @@
 //! Copies into the partitions of a running cluster, from feature level 10: branches, restores and repartitioning.
-//! `docs/copies.md` has the protocol.
+//! `docs/internals/databases.md` has the protocol.
 //!
 //! | module | role |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The history of a partition: following it, collecting it and erasing it. `docs/guide/history.md` has the rules.
+//! The history of a partition: following it, collecting it and erasing it. `docs/internals/history.md` has the rules.
 //!
 //! | module | role |
 //! |---|---|

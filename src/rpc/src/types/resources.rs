@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{ConfigError, in_bytes};
 
-/// What statements may use on one node. Sizes left at `None` follow `memory_bytes`; `docs/limits.md` has the formulas.
+/// What statements may use on one node. Sizes left at `None` follow `memory_bytes`; `docs/operate/sizing.md` has the formulas.
 ///
 /// ```
 /// # use kotoba_db_cluster_rpc::types::ResourceLimits;

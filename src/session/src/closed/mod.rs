@@ -1,4 +1,4 @@
-//! Session and eventual reads, at the node's [safe timestamp](SafeTimestamp). `docs/guide/consistency.md` has the rules.
+//! Session and eventual reads, at the node's [safe timestamp](SafeTimestamp). `docs/internals/transactions.md` has the rules.
 //!
 //! | module | role |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! A node's databases: one [`TransactionManager`] for each of their layouts. `docs/guide/databases.md` has the protocol.
+//! A node's databases: one [`TransactionManager`] for each of their layouts. `docs/internals/databases.md` has the protocol.
 //!
 //! | module | role |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! History: reading the past, the change feed, undo, retention and erasure. `docs/guide/history.md` has the rules.
+//! History: reading the past, the change feed, undo, retention and erasure. `docs/internals/history.md` has the rules.
 //!
 //! | module | role |
 //! |---|---|

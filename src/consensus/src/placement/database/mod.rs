@@ -1,4 +1,4 @@
-//! Several databases in one cluster. `docs/guide/databases.md` has the protocol.
+//! Several databases in one cluster. `docs/internals/databases.md` has the protocol.
 //!
 //! | module | role |
 //! |---|---|
