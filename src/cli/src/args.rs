@@ -268,7 +268,7 @@ pub(super) enum Command {
     Query(QueryArgs),
     /// Lists the edges of a node and the nodes at their other ends.
     Neighbors(NeighborsArgs),
-    /// Finds nodes and edges by a property, or edges by their label. There is no index: it reads the whole graph.
+    /// Finds nodes and edges by a property, or edges by their label. It may read the whole graph.
     Find(FindArgs),
     /// Reads blocks.
     Block {

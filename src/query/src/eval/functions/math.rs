@@ -53,8 +53,11 @@ pub(super) const FUNCTIONS: &[Function] = &[
     })
     .of(Kind::NUMBER)
     .gives(Kind::FLOAT),
-    Function::new("pi()", "the constant", |_, _| Ok(Value::Float(std::f64::consts::PI))).gives(Kind::FLOAT),
-    Function::new("e()", "the constant", |_, _| Ok(Value::Float(std::f64::consts::E))).gives(Kind::FLOAT),
+    Function::new("pi()", "the ratio of circumference to diameter", |_, _| {
+        Ok(Value::Float(std::f64::consts::PI))
+    })
+    .gives(Kind::FLOAT),
+    Function::new("e()", "Euler's number", |_, _| Ok(Value::Float(std::f64::consts::E))).gives(Kind::FLOAT),
     real!("ceil", "a whole float", f64::ceil),
     real!("floor", "a whole float", f64::floor),
     real!("exp", "e to the power of `x`", f64::exp),
