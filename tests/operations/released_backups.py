@@ -80,6 +80,8 @@ for count in 1, 3, 4:
         round_trip(SECOND, address, directory / "labelled", TODAY)
         round_trip(THIRD, address, directory / "third", TODAY)
         round_trip(TODAY, address, directory / "level-9", THIRD, flags=["--feature-level=9"])
+        run(TODAY, address, "query", "CREATE FULLTEXT INDEX FOR (n:L) ON EACH [n.t] OPTIONS {indexConfig: {`fulltext.analyzer`: 'cjk'}}")
+        assert "KDB-0030" in run(THIRD, address, "backup", directory / "cjk", code=1)
     for server in FIRST, SECOND, THIRD:
         with cluster(server, count) as (address, directory):
             fill(address, directory)
