@@ -5,12 +5,12 @@ COPY . .
 RUN CARGO_PROFILE_RELEASE_DEBUG=false cargo install --locked --features hnsw --path . --root /built
 
 FROM debian:bookworm-slim
-# curl is for probes, which need a certificate under mutual TLS.
+# curl is for probes, which need a certificate under mutual TLS. The authorities are for an archive behind HTTPS.
 # hadolint ignore=DL3008
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends curl \
+    && apt-get install -y --no-install-recommends ca-certificates curl \
     && rm -rf /var/lib/apt/lists/* \
-    && install -d -o 10001 -g 10001 /var/lib/kotoba
+    && install -d -o 10001 -g 10001 /var/lib/kotoba /var/lib/kotoba-archive
 COPY --from=build /built/bin/kotoba-cluster /usr/local/bin/
 USER 10001:10001
 WORKDIR /var/lib/kotoba

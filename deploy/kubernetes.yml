@@ -1,4 +1,15 @@
-# Three nodes with mutual TLS. README.md says how to make the secret kotoba-tls.
+# Three nodes with mutual TLS. docs/operate/deploy.md says how to make the secret kotoba-tls.
+# Generated from deploy/chart by deploy/render.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: "kotoba"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: "kotoba"}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -7,7 +18,7 @@ spec:
   clusterIP: None
   # Nodes have to find each other before any of them is ready.
   publishNotReadyAddresses: true
-  selector: {app: kotoba}
+  selector: {app: "kotoba"}
   ports:
     - {name: grpc, port: 8080}
     - {name: bolt, port: 7687}
@@ -16,36 +27,27 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: kotoba
+  name: "kotoba"
 spec:
-  selector: {app: kotoba}
+  selector: {app: "kotoba"}
   ports:
     - {name: grpc, port: 8080}
     - {name: bolt, port: 7687}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: kotoba
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: kotoba}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: kotoba
+  name: "kotoba"
 spec:
   serviceName: kotoba-nodes
   replicas: 3
   # A cluster begins when all of its first nodes are there.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app: kotoba}
+    matchLabels: {app: "kotoba"}
   template:
     metadata:
-      labels: {app: kotoba}
+      labels: {app: "kotoba"}
     spec:
       automountServiceAccountToken: false
       # They would be variables that begin with KOTOBA_, as settings do.
@@ -61,10 +63,11 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {app: kotoba}
+            matchLabels: {app: "kotoba"}
       containers:
         - name: node
-          image: kotoba-cluster:0.2.1
+          image: "kotoba-cluster:0.2.1"
+          imagePullPolicy: IfNotPresent
           args:
             - --node-id=$(POD)
             - --advertised-address=$(POD).$(DOMAIN):8080
@@ -86,7 +89,6 @@ spec:
           ports:
             - {name: grpc, containerPort: 8080}
             - {name: bolt, containerPort: 7687}
-          # The kubelet's own probes show no certificate. Without TLS, httpGet does the same.
           livenessProbe:
             exec:
               command: [curl, -fsS, --cert, /etc/kotoba/tls.crt, --key, /etc/kotoba/tls.key,
@@ -100,9 +102,11 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 500m, memory: 2Gi}
-            # The default memory limits of statements follow this.
-            limits: {memory: 2Gi}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 500m
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -113,7 +117,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: tls
-          secret: {secretName: kotoba-tls, defaultMode: 0440}
+          secret: {secretName: "kotoba-tls", defaultMode: 0440}
         - name: tmp
           emptyDir: {}
   volumeClaimTemplates:
