@@ -13,6 +13,8 @@ fn assert_first_page(database: &mut Database, statement: &str) {
     let (all, _) = database.run(&format!("{statement} SKIP 0"));
     assert_eq!(database.run(&format!("{statement} LIMIT 7")), (all[..7].to_vec(), Vec::new()), "{statement}");
     assert_eq!(database.run(&format!("{statement} SKIP 7 LIMIT 7")).0, all[7..14], "{statement}");
+    // neomodel's `nodes[0]`.
+    assert_eq!(database.run(&format!("{statement} LIMIT 1")).0, all[..1], "{statement}");
 }
 
 #[test]

@@ -51,8 +51,7 @@ pub(crate) fn order_first_page(plan: &mut Plan, width: usize, columns: usize) {
     };
     let place = plan.iter().take_while(streams).count();
     let Some(Operator::Limit { count, exhausts: false }) = plan.get(place) else { return };
-    // `LIMIT 1` tests whether there is a match.
-    let is_page = !matches!(count, Expr::Constant(Value::Integer(..2))) && !count.is_volatile();
+    let is_page = !matches!(count, Expr::Constant(Value::Integer(..1))) && !count.is_volatile();
     if !is_page || !plan[..place].iter().any(is_match) || plan.iter().any(Operator::writes) {
         return;
     }
