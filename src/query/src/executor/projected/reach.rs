@@ -109,17 +109,28 @@ impl Reaching {
             }
             let (branch, is_last_level, mut examined) = (branches[next], depth + 1 == max, 0);
             self.hops.prefetch(&queue, next, true);
-            self.hops.links(queue[next]).for_each(|link| {
-                examined += 1;
-                let visit = search.visit(branch, (&link.relationship, &link.node), is_last_level);
-                if visit.is_new {
-                    found.push(link.node);
-                }
-                if visit.expands {
-                    queue.push(link.node);
-                    branches.push(branch.or(Some(link.relationship)));
-                }
-            });
+            let links = self.hops.links(queue[next]);
+            if is_last_level && !search.seeks_start() {
+                // Most steps are these.
+                links.for_each(|link| {
+                    examined += 1;
+                    if search.visit_last(&link.node) {
+                        found.push(link.node);
+                    }
+                });
+            } else {
+                links.for_each(|link| {
+                    examined += 1;
+                    let visit = search.visit(branch, (&link.relationship, &link.node), is_last_level);
+                    if visit.is_new {
+                        found.push(link.node);
+                    }
+                    if visit.expands {
+                        queue.push(link.node);
+                        branches.push(branch.or(Some(link.relationship)));
+                    }
+                });
+            }
             run.meter.tick(4 + examined / 2)?;
             run.count_hits(step.place, examined);
             next += 1;

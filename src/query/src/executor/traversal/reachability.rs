@@ -63,6 +63,16 @@ impl<R: Entity, N: Entity, V: VisitedSet<N::Id>> Reachability<R, N, V> {
         Visit { is_new, expands }
     }
 
+    pub(crate) fn seeks_start(&self) -> bool {
+        self.seeks_start
+    }
+
+    /// [`Self::visit`] at the last level, once the start is not sought. Returns whether the node is a result.
+    #[inline]
+    pub(crate) fn visit_last(&mut self, node: &N) -> bool {
+        node.id() != self.start && self.visited.add(node.id(), true)
+    }
+
     /// Returns whether the branch is the node's first or second.
     fn add_branch(&mut self, node: N::Id, branch: R::Id, is_new: bool) -> bool {
         if is_new {
