@@ -9,7 +9,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 from databases import COUNT, NODES, NOT_FOUND, Tenants, alone, column, holders, refused
-from neo4j.exceptions import DriverError, Neo4jError
+from neo4j.exceptions import DriverError, IncompleteCommit, Neo4jError
 from nodes import arguments, until
 
 FILL = """UNWIND range($first, $first + 99) AS i CREATE (a:Account {i: i, n: 0, text: 'word' + i}) WITH collect(a) AS accounts
@@ -56,7 +56,12 @@ def transfers(driver, name, may_fail=False):
                 if not may_fail:
                     raise
                 failures += 1
-            paid, received = column(driver, name, read, i=client)[0]
+            try:
+                paid, received = column(driver, name, read, i=client)[0]
+            except IncompleteCommit:
+                # A driver does not retry a read whose node dies during its COMMIT.
+                assert may_fail
+                continue
             assert expected <= paid == received <= expected + failures
             pause = max(pause, time.monotonic() - began)
         return expected, failures, round(pause, 2)

@@ -1,6 +1,7 @@
 """Graph algorithms on five nodes, beside writers, a frozen node, a full disk, a branch and a backup. Run it under `unshare -rm`."""
 
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -28,7 +29,11 @@ def algorithms_on_every_node_cause_no_election(cluster, driver):
     column(driver, "neo4j", "CALL gds.graph.project('g', 'Account', {PAYS: {orientation: 'UNDIRECTED'}})")
     with transfers(driver, "neo4j"):
         time.sleep(10)
-    before = elections(cluster)
+    # A new cluster balances its leaders, and each transfer is an election.
+    cluster.until_even()
+    before = None
+    while before != (before := elections(cluster)):
+        time.sleep(20)
     with ThreadPoolExecutor(NODES) as pool:
         jobs = [pool.submit(refused, "Terminated", alone, cluster.driver(node, "bolt"), "neo4j", ENDLESS) for node in range(NODES)]
         try:
@@ -39,7 +44,7 @@ def algorithms_on_every_node_cause_no_election(cluster, driver):
             column(driver, "neo4j", "TERMINATE TRANSACTIONS $ids", ids=column(driver, "neo4j", RUNNING))
         for job in jobs:
             job.result()
-    assert elections(cluster) == before > 0
+    assert (after := elections(cluster)) == before > 0, (before, after)
 
 
 def a_frozen_node_learns_of_a_step(cluster, _):
@@ -53,7 +58,9 @@ def a_frozen_node_learns_of_a_step(cluster, _):
 
 def a_node_with_a_full_disk_learns_of_a_step(cluster, _):
     healthy, ballast = cluster.driver(1, "bolt"), cluster.directory / "n2/ballast"
-    subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=1M"], capture_output=True)
+    # Half of the reserve stays. A node whose store has found no byte at all needs a restart.
+    subprocess.run(["fallocate", "-l", str(shutil.disk_usage(ballast.parent).free - (128 << 20)), ballast], check=True)
+    until("the node notices", lambda: cluster.logged("n2 is sick"))
     column(healthy, "neo4j", EMBED, name="full")
     assert column(healthy, "neo4j", "CALL gds.degree.write('g', {writeProperty: 'degree'}) YIELD nodePropertiesWritten") == [2000]
     ballast.unlink()
