@@ -25,7 +25,7 @@ class Option:
 
     @property
     def name(self) -> str:
-        return self.syntax.split()[0]
+        return self.syntax.split()[0].partition("[=")[0]
 
     @property
     def key(self) -> str:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Loads one graph into one node in two ways, and compares the CPU time of all processes. Needs Linux.
+"""Loads one graph into one node in two ways, and compares the CPU time of all processes with BASELINE's online import. Needs Linux.
 
-Offline: `import --to-backup`, `restore`, and the node from its start. Online: BASELINE's node and its `import`.
-Each node runs until it is idle, so that compactions count. Exits with 1 where the ratio is above 0.4.
+Offline: `import --to-backup`, `restore`, and the node from its start. Online: the node and `import`.
+Each node runs until it is idle, so that compactions count. Exits with 1 where a ratio is above 0.3.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-RATIO_MAX = 0.4
+RATIO_MAX = 0.3
 # Longer than a store waits before it compacts without need.
 IDLE_SECONDS = 5
 IDLE_CPU_SECONDS = 0.15
@@ -95,10 +95,10 @@ def until_idle(name: str, pid: int) -> float:
     return seconds
 
 
-def online(program: str, setup: Setup) -> float:
+def online(name: str, program: str, setup: Setup) -> float:
     with tempfile.TemporaryDirectory() as directory, node(program, setup.node_flags(directory)) as pid:
         line = [program, "import", str(setup.graph), f"--endpoints={setup.address}"]
-        return run("baseline: import", line, setup.entities) + until_idle("baseline: node", pid)
+        return run(f"{name}: import", line, setup.entities) + until_idle(f"{name}: node", pid)
 
 
 def offline(program: str, setup: Setup) -> float:
@@ -131,11 +131,12 @@ def main() -> int:
             subprocess.run(line, stdout=graph, check=True)
         ratios = []
         for _ in range(args.rounds):
-            ratios.append(offline(args.program, setup) / online(args.baseline, setup))
-            print(f"ratio {ratios[-1]:.3f}", flush=True)
-    ratio = statistics.median(ratios)
-    print(f"a bulk load takes {ratio:.2f} times the CPU time of the baseline's import")
-    return 0 if ratio <= RATIO_MAX else 1
+            baseline = online("baseline", args.baseline, setup)
+            ratios.append((offline(args.program, setup) / baseline, online("online", args.program, setup) / baseline))
+            print("ratios {:.3f} {:.3f}".format(*ratios[-1]), flush=True)
+    medians = [statistics.median(way) for way in zip(*ratios, strict=True)]
+    print("CPU time against the baseline's import: offline {:.2f}, online {:.2f}".format(*medians))
+    return 0 if max(medians) <= RATIO_MAX else 1
 
 
 if __name__ == "__main__":

@@ -87,6 +87,20 @@ groups:
           summary: "{{ $value }} nodes of {{ $labels.job }} refuse connections, or are near their limit of open files"
           next: "Does a client leak connections? Else raise the hard limit of open files."
 
+      - alert: KotobaArchiveNotEverywhere
+        expr: min by (job) (kotoba_archive_enabled) < max by (job) (kotoba_archive_enabled)
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "only some nodes of {{ $labels.job }} have an archive"
+          next: "A database is not archived while one of the others leads it. Give all nodes the same --archive."
+      - alert: KotobaLogLinesDropped
+        expr: increase(kotoba_log_lines_dropped_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has dropped lines of its audit log or slow-statement log"
+          next: "The node's own log says why the file cannot be written."
+
       # What follows has any of these as its cause, where there is one.
       - record: job:kotoba_causes:count
         expr: >
@@ -108,3 +122,13 @@ groups:
         annotations:
           summary: "a group of {{ $labels.job }} had {{ $value | humanize }} elections within ten minutes"
           next: "Heartbeats do not arrive in time: is the network or the machine overloaded?"
+      - alert: KotobaArchiveBehind
+        # Only a cluster that cannot commit explains it.
+        expr: >
+          (max by (job) (kotoba_archive_lag_seconds) > 120 or max by (job) (kotoba_archive_full_backup_overdue_seconds) > 6 * 3600)
+          unless on (job) max by (job) (kotoba_partition_leaderless) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "the archive of {{ $labels.job }} is {{ $value | humanizeDuration }} behind"
+          next: "Writes go on without a backup. `kotoba-cluster status` shows the store's error."

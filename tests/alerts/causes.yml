@@ -149,3 +149,28 @@ tests:
       - expr: *fired
         eval_time: 1h
         exp_samples: []
+  - name: the archive's store is unreachable
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_archive_lag_seconds{job="kotoba", instance="a"}', values: 0+60x10 0x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaArchiveBehind"}', value: 1 }]
+  - name: a node has no archive
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_archive_enabled{job="kotoba", instance="a"}', values: 1x60 }
+      - { series: 'kotoba_archive_enabled{job="kotoba", instance="b"}', values: 0x60 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaArchiveNotEverywhere"}', value: 1 }]
+  - name: the audit log cannot be written
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_log_lines_dropped_total{job="kotoba", instance="a"}', values: 0x10 5x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaLogLinesDropped"}', value: 1 }]

@@ -23,9 +23,9 @@ class Cluster(Nodes):
         self.addresses = [f"127.0.0.1:{self.port + node}" for node in range(6)]
         self.founders, self.processes = self.addresses[:founders], {}
 
-    def launch(self, node, program):
+    def launch(self, node, program, *flags):
         line = [program, f"--node-id=n{node}", f"--address={self.addresses[node]}", f"--bolt-address=127.0.0.1:{self.port + 6 + node}"]
-        line += [f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.founders)]
+        line += [f"--data-dir={self.directory}/n{node}", "--peers=" + ",".join(self.founders), *flags]
         self.processes[node] = self.spawn(line, f"n{node}", stdout=subprocess.DEVNULL)
 
     def ask(self, *words):

@@ -107,8 +107,11 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
         (of("duration_seconds_count"), of("failures_total"))
     };
     assert!(requests("ExecuteOperation").0 >= 20.0);
-    let file = cluster.path("edges.txt");
-    std::fs::write(&file, "1 2\n2 3\n").unwrap();
+    let file = cluster.path("nodes.csv");
+    std::fs::write(&file, "id,name\n1,a\n2,b\n3,c\n4,d\n5,e\n").unwrap();
+    cluster.command(&["import", file.to_str().unwrap()]).await.success();
+    assert!(requests("ImportBatch").0 >= 1.0);
+    // Now they are updates.
     cluster.command(&["import", file.to_str().unwrap()]).await.success();
     assert!(requests("ExecuteStream").0 >= 5.0, "each write of a stream counts");
     cluster.command(&["query", "RETURN 1"]).await.success();

@@ -1727,6 +1727,25 @@ pub struct TimeAnchor {
     pub unix_micros: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportBatchRequest {
+    /// A client sends one batch at a time, with rising ids.
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub request_id: u64,
+    /// First blocks: at most 16,384, of 64 KiB each and 4 MiB together.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub blocks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportBatchResponse {
+    #[prost(uint32, tag = "1")]
+    pub created: u32,
+    /// The positions of the blocks that have to be sent as single operations. The rest were there.
+    #[prost(uint32, repeated, tag = "2")]
+    pub refused: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginLoadRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -7401,6 +7420,31 @@ pub mod copy_service_client {
                 .insert(GrpcMethod::new("kotoba.cluster.v1.CopyService", "FetchState"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Creates nodes, or edges between existing nodes. It is atomic in each partition, and a repeat gets the first outcome.
+        pub async fn import_batch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kotoba.cluster.v1.CopyService/ImportBatch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kotoba.cluster.v1.CopyService", "ImportBatch"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7451,6 +7495,14 @@ pub mod copy_service_server {
             &self,
             request: tonic::Request<super::FetchStateRequest>,
         ) -> std::result::Result<tonic::Response<Self::FetchStateStream>, tonic::Status>;
+        /// Creates nodes, or edges between existing nodes. It is atomic in each partition, and a repeat gets the first outcome.
+        async fn import_batch(
+            &self,
+            request: tonic::Request<super::ImportBatchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchResponse>,
+            tonic::Status,
+        >;
     }
     /// Brings whole states into a running cluster, from feature level 10. Every call may be repeated at any node.
     #[derive(Debug)]
@@ -7706,6 +7758,51 @@ pub mod copy_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kotoba.cluster.v1.CopyService/ImportBatch" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportBatchSvc<T: CopyService>(pub Arc<T>);
+                    impl<
+                        T: CopyService,
+                    > tonic::server::UnaryService<super::ImportBatchRequest>
+                    for ImportBatchSvc<T> {
+                        type Response = super::ImportBatchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportBatchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CopyService>::import_batch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportBatchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -16,7 +16,8 @@ const SHORT_FACTOR: u64 = 10;
 const NOT_IN_SHORT_RUNS: [Situation; 2] = [Situation::ReadInherited, Situation::TornSegment];
 
 /// These need the highest feature level from the start.
-const NOT_IN_UPGRADES: [&str; 18] = [
+const NOT_IN_UPGRADES: [&str; 19] = [
+    "archives-restored",
     "backups-among-faults",
     "backups-restored",
     "erasures-beside-writers",

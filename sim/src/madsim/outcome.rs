@@ -143,6 +143,7 @@ pub(crate) const EXPECTED_OF_DATABASES: [&str; 12] = [
 
 /// The same, of clients that run transactions.
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
+    ("archives-restored", 100),
     ("backups-among-faults", 100),
     ("backups-restored", 100),
     ("batches-committed", 10),

@@ -63,6 +63,12 @@ pub(super) struct NodeArgs {
     pub(super) limits: super::resources::ResourceArgs,
     #[command(flatten)]
     pub(super) secret: super::secret::SecretArgs,
+    #[command(flatten)]
+    pub(super) admin: super::first_admin::AdminArgs,
+    #[command(flatten)]
+    pub(super) archive: super::archive::ArchiveArgs,
+    #[command(flatten)]
+    pub(super) logs: super::log_files::LogArgs,
     /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
     #[arg(long)]
     pub(super) without_passwords: bool,
@@ -292,6 +298,11 @@ pub(super) enum Command {
     Erase(super::history::EraseArgs),
     /// Saves the state of every partition, with its history, while the cluster serves.
     Backup(BackupArgs),
+    /// Lists, verifies, expires and restores the continuous backups of `--archive`.
+    Archive {
+        #[command(subcommand)]
+        command: super::archive::ArchiveCommand,
+    },
     /// Makes the data directory of a new cluster's first node from a backup.
     Restore(Box<RestoreArgs>),
     /// Makes a new database of a running cluster from a backup.

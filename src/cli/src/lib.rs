@@ -5,6 +5,7 @@
 //! answer now).
 #![forbid(unsafe_code)]
 
+mod archive;
 mod args;
 mod backup;
 mod bench;
@@ -17,6 +18,7 @@ mod entity;
 mod export;
 mod files;
 mod find;
+mod first_admin;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -24,6 +26,7 @@ mod generate;
 mod history;
 mod import;
 mod load;
+mod log_files;
 mod logging;
 mod manual;
 mod member;
@@ -81,6 +84,10 @@ fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, Cluster
     let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
     command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::say_when).map_err(failed)?;
     let (role, running): (_, Running) = match command {
+        // It runs a node to load further databases.
+        Some(command @ Command::Archive { command: archive::ArchiveCommand::Restore(_) }) => {
+            (Role::LoneNode, dispatch(command))
+        }
         Some(command) => (Role::Client, dispatch(command)),
         None => {
             let settings = settings::Settings::gather(node, |name| std::env::var(name).ok())?;
@@ -150,6 +157,7 @@ fn dispatch(command: Command) -> Running {
         Command::Retention(args) => Box::pin(history::retention(args)),
         Command::Erase(args) => Box::pin(history::erase(args)),
         Command::Backup(args) => Box::pin(backup::run(args)),
+        Command::Archive { command } => Box::pin(archive::run(command)),
         Command::Load(args) => Box::pin(load::run(args)),
         Command::Restore(args) => Box::pin(async move { restore::run(*args) }),
         Command::Recover { command } => Box::pin(async move { recover::run(command) }),

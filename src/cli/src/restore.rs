@@ -24,15 +24,7 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
             format!("--drop-sessions needs --partitions with another number than the backup's {saved}");
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
-    let Settings { node_id, address, data_dir, replication_factor, tuning, .. } = &settings;
-    let node = FirstNode {
-        id: node_id,
-        address,
-        data_dir,
-        replication_factor: *replication_factor,
-        tuning,
-        max_feature_level: settings.max_feature_level,
-    };
+    let (node, Settings { node_id, data_dir, .. }) = (first_node(&settings), &settings);
     let progress = Progress::new("restore", Backup::steps(&manifest, repartitioning));
     let one_more = || progress.one_more();
     let backup = Backup::check(&args.backup, &manifest, &one_more)?;
@@ -50,10 +42,7 @@ pub(super) fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
         text += &format!(", made from {saved}: {versions} versions read back and verified");
     }
     output::print(args.output.output, &summary, || text)?;
-    output::message(&format!(
-        "start it:  kotoba-cluster --node-id={node_id} --address={address} --data-dir={data_dir}\nthen others, with \
-         empty data directories:  kotoba-cluster --node-id=… --address=… --peers={address}"
-    ));
+    tell_how_to_start(&settings);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -63,4 +52,24 @@ pub(super) fn manifest_at(dir: &Path, as_of: Option<String>) -> Result<Manifest,
     let Some(when) = as_of else { return Ok(manifest) };
     let moment = PointInTime::parse(&Value::String(when.into()), &manifest.cluster_id)?;
     rewound(manifest, snapshot_of(moment.resolve(&read_anchors(dir)?)?)?)
+}
+
+pub(super) fn first_node(settings: &Settings) -> FirstNode<'_> {
+    let Settings { node_id, address, data_dir, replication_factor, tuning, .. } = settings;
+    FirstNode {
+        id: node_id,
+        address,
+        data_dir,
+        replication_factor: *replication_factor,
+        tuning,
+        max_feature_level: settings.max_feature_level,
+    }
+}
+
+pub(super) fn tell_how_to_start(Settings { node_id, address, data_dir, .. }: &Settings) {
+    let data_dir = data_dir.display();
+    output::message(&format!(
+        "start it:  kotoba-cluster --node-id={node_id} --address={address} --data-dir={data_dir}\nthen others, with \
+         empty data directories:  kotoba-cluster --node-id=… --address=… --peers={address}"
+    ));
 }

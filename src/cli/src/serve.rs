@@ -12,7 +12,10 @@ use futures_util::{FutureExt as _, future::FusedFuture as _};
 use kotoba_node::launch::default_loader;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs;
-use kotoba_server::start::{self, NodeConfig, RunningNode};
+use kotoba_server::{
+    service::audit::Logs,
+    start::{self, NodeConfig, RunningNode},
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::sleep,
@@ -65,28 +68,9 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
     let welcome = settings
         .is_unnamed
         .then(|| Welcome { data_dir: settings.data_dir.clone(), is_encrypted: settings.tls.is_some() });
-    let config = NodeConfig {
-        node_id: settings.node_id,
-        listen: settings.listen,
-        address: Some(settings.address),
-        data_dir: settings.data_dir,
-        peers: settings.peers,
-        expected: Vec::new(),
-        partition_count: settings.partitions,
-        replication_factor: settings.replication_factor,
-        tuning: settings.tuning,
-        limits: settings.limits,
-        tls: settings.tls,
-        cluster_secret: settings.cluster_secret,
-        zone: settings.zone,
-        tie_breaker: settings.tie_breaker,
-        replication: settings.replication,
-        membership: settings.membership,
-        rebuild_after: settings.rebuild_after,
-        max_feature_level: settings.max_feature_level,
-        bolt: settings.bolt,
-        without_passwords: settings.without_passwords,
-    };
+    let (first_admin, archive) = (settings.admin.read()?, settings.archive.open()?);
+    let (logs, log_writers) = settings.logs.open(&settings.node_id)?;
+    let config = NodeConfig { first_admin, archive, logs, ..settings.into_node_config() };
     let node = start::start(config, default_loader()).await?;
     let (services, address) = (node.services.clone(), node.address);
     let ready = kotoba_runtime::spawn(async move {
@@ -103,7 +87,39 @@ async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<
         () = end_of(&node) => node.ended().await,
     };
     ready.abort();
+    log_writers.close().await;
     outcome
+}
+
+impl Settings {
+    /// Without the first admin, the archive and the logs, whose files have to be opened.
+    pub(super) fn into_node_config(self) -> NodeConfig {
+        NodeConfig {
+            node_id: self.node_id,
+            listen: self.listen,
+            address: Some(self.address),
+            data_dir: self.data_dir,
+            peers: self.peers,
+            expected: Vec::new(),
+            partition_count: self.partitions,
+            replication_factor: self.replication_factor,
+            tuning: self.tuning,
+            limits: self.limits,
+            tls: self.tls,
+            cluster_secret: self.cluster_secret,
+            zone: self.zone,
+            tie_breaker: self.tie_breaker,
+            replication: self.replication,
+            membership: self.membership,
+            rebuild_after: self.rebuild_after,
+            max_feature_level: self.max_feature_level,
+            bolt: self.bolt,
+            without_passwords: self.without_passwords,
+            first_admin: None,
+            archive: None,
+            logs: Logs::default(),
+        }
+    }
 }
 
 /// What a node tells somebody who starts it for a first try.

@@ -25,8 +25,11 @@ use kotoba_server::service::bolt::BoltConfig;
 use serde::{Deserialize, Deserializer, de};
 
 use super::{
+    archive::ArchiveArgs,
     args::{BoltArgs, NodeArgs},
     connect::DEFAULT_ADDRESS,
+    first_admin::AdminArgs,
+    log_files::LogArgs,
     logging::LogFormat,
     removed::WhenRemoved,
     resources::{ResourceArgs, default_tuning},
@@ -62,6 +65,9 @@ pub(super) struct Settings {
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
     pub(super) without_passwords: bool,
+    pub(super) archive: ArchiveArgs,
+    pub(super) logs: LogArgs,
+    pub(super) admin: AdminArgs,
     pub(super) log_format: LogFormat,
     pub(super) when_removed: WhenRemoved,
     pub(super) tuning: Tuning,
@@ -97,6 +103,17 @@ struct File {
     tls_ca: Option<PathBuf>,
     cluster_secret_file: Option<PathBuf>,
     cluster_secret_mode: Option<SecretMode>,
+    archive: Option<String>,
+    archive_recipients_file: Option<PathBuf>,
+    archive_interval: Option<Span>,
+    archive_full_interval: Option<Span>,
+    archive_keep: Option<Span>,
+    audit_log: Option<PathBuf>,
+    slow_log: Option<PathBuf>,
+    slow_threshold: Option<Span>,
+    log_values: Option<bool>,
+    admin_password_file: Option<PathBuf>,
+    admin_user: Option<String>,
     limits: ResourceArgs,
     raft: RaftTable,
     log: LogTable,
@@ -107,7 +124,7 @@ struct File {
 }
 
 /// A duration as people write it: "150ms", "2s".
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Span(Duration);
 
 impl FromStr for Span {
@@ -280,6 +297,29 @@ impl Settings {
             when_removed: choice(args.when_removed, &variable, "KOTOBA_WHEN_REMOVED", file.when_removed)?,
             bolt,
             without_passwords: args.without_passwords,
+            archive: args.archive.gather(
+                &variable,
+                ArchiveArgs {
+                    archive: file.archive,
+                    archive_recipients_file: file.archive_recipients_file,
+                    archive_interval: file.archive_interval,
+                    archive_full_interval: file.archive_full_interval,
+                    archive_keep: file.archive_keep,
+                },
+            )?,
+            logs: args.logs.gather(
+                &variable,
+                LogArgs {
+                    audit_log: file.audit_log,
+                    slow_log: file.slow_log,
+                    slow_threshold: file.slow_threshold,
+                    log_values: file.log_values,
+                },
+            )?,
+            admin: args.admin.gather(
+                &variable,
+                AdminArgs { admin_password_file: file.admin_password_file, admin_user: file.admin_user },
+            )?,
             peers: peers_of(peers, &address)?,
             data_dir: data_dir.unwrap_or_else(|| default_data_dir(&node_id)),
             node_id,

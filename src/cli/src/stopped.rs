@@ -5,6 +5,7 @@ use std::{io, sync::OnceLock, thread};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
+    archive::ArchiveCommand,
     args::{Command, MemberCommand},
     import, output,
 };
@@ -22,7 +23,11 @@ pub(super) fn advice(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Import(args) if !args.is_offline() => import::GO_ON,
         Command::Export(_) | Command::Find(_) => "the output is incomplete, and the same command begins anew",
-        Command::Import(_) | Command::Backup(_) | Command::Restore(_) | Command::Recover { .. } => {
+        Command::Import(_)
+        | Command::Backup(_)
+        | Command::Restore(_)
+        | Command::Recover { .. }
+        | Command::Archive { command: ArchiveCommand::Fetch(_) | ArchiveCommand::Restore(_) } => {
             "what is written is of no use yet, and the same command begins anew"
         }
         Command::Verify(_) => "not all replicas are compared, and the same command begins anew",

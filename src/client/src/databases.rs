@@ -1,5 +1,7 @@
 //! Clients of the databases beside the default one.
 
+use std::time::Duration;
+
 use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_db_cluster_proto::v1::copy_service_client::CopyServiceClient;
 use kotoba_rpc::{
@@ -15,6 +17,9 @@ use super::{
     backoff::Backoff,
     failure::{self, Purpose},
 };
+
+/// How long a call of a load is retried at least. One node that hangs takes a whole deadline.
+const LOAD_RETRIES: Duration = Duration::from_mins(1);
 
 impl Client {
     /// Has a node refuse the request after a repartitioning.
@@ -39,7 +44,8 @@ impl Client {
             let address = self.target(None);
             match self.once(Purpose::Write, &address, call(self.shared.channels.copies(&address)?)).await {
                 Err(error)
-                    if failure::is_retryable(&error) && began.elapsed() < self.shared.options.deadline =>
+                    if failure::is_retryable(&error)
+                        && began.elapsed() < self.shared.options.deadline.max(LOAD_RETRIES) =>
                 {
                     self.avoid(&address);
                 }

@@ -39,6 +39,8 @@ pub(super) const KIND_PREAMBLE: u8 = 9;
 pub(super) const KIND_SEAL: u8 = 10;
 /// See [`copy`](crate::copy).
 pub(super) const KIND_COPY: u8 = 11;
+/// From feature level 10: an [`ImportEntry`](crate::import::ImportEntry).
+pub(super) const KIND_IMPORT: u8 = 12;
 const CREATE_NODE: u8 = 1;
 const UPDATE_NODE: u8 = 2;
 const DELETE_NODE: u8 = 3;

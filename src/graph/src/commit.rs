@@ -61,7 +61,7 @@ impl FromStr for CommitId {
 pub(crate) struct Stamp {
     pub(crate) serial: u64,
     /// The key of the user's row. 0: no user.
-    user: u64,
+    pub(crate) user: u64,
 }
 
 impl Stamp {

@@ -106,6 +106,10 @@ pub use self::{
     transaction::clock_of,
 };
 #[doc(hidden)]
+pub mod archive;
+#[doc(hidden)]
 pub mod copy;
+#[doc(hidden)]
+pub mod import;
 #[doc(hidden)]
 pub mod seal;

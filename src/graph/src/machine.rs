@@ -26,6 +26,7 @@ use crate::{
     digest::{counts, row_sum},
     guard::{CommitHeader, Defined},
     history::{HistoryEntry, Horizon, Sweep},
+    import::ImportEntry,
     keys,
     layout::{self, State},
     level,
@@ -53,7 +54,7 @@ pub enum Effect {
 }
 
 /// Rows that most entries touch: those of an edge, its outcome, and an earlier outcome that goes.
-const ROWS_PER_ENTRY: usize = 6;
+pub(crate) const ROWS_PER_ENTRY: usize = 6;
 /// Entries for whose rows a batch makes room at its beginning.
 const ENTRIES_EXPECTED_MAX: usize = 256;
 
@@ -438,6 +439,10 @@ impl Applying<'_> {
             }
             // Every outcome is final: a late duplicate must not erase an entity that was created again.
             return self.in_session(sessions, &request, |_| true, |this, _| this.change_history(entry));
+        }
+        if let Some((request, entry)) = ImportEntry::decode(payload).filter(|_| self.has_commit_ids()) {
+            return self
+                .in_session(sessions, &request, txn::Outcome::is_final, |this, _| this.import(&entry));
         }
         let (terms, entry) = self.prefix(KIND_TERMS, payload);
         match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {

@@ -194,9 +194,10 @@ impl Applying<'_> {
         }
     }
 
-    fn create_edge(&mut self, mut edge: EdgeBlock, marks: &Marks) -> Refusable<Done> {
+    /// Checks what this partition knows of a new edge's endpoints. Returns the generation of its source.
+    pub(crate) fn check_endpoints(&mut self, edge: &EdgeBlock) -> Refusable<Generation> {
         permit!(self.is_node_free(edge.source));
-        edge.source_generation = permit!(self.life_of(edge.source));
+        let generation = permit!(self.life_of(edge.source));
         if edge.target_generation == Generation::NONE {
             return Ok(Err(GraphError::EndpointMissing { cid: edge.target }));
         }
@@ -211,6 +212,11 @@ impl Applying<'_> {
         {
             return Ok(Err(GraphError::EndpointDeleted { cid: edge.target }));
         }
+        Ok(Ok(generation))
+    }
+
+    fn create_edge(&mut self, mut edge: EdgeBlock, marks: &Marks) -> Refusable<Done> {
+        edge.source_generation = permit!(self.check_endpoints(&edge));
         let block = edge.encode_with(marks).map_err(|_| StoreError::Damaged("an operation"))?;
         let cid = Cid::of(&block);
         let key = rows::out_key(self.group, edge.source, &edge.label, cid);

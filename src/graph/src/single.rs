@@ -49,26 +49,16 @@ impl Extras {
     /// # Errors
     /// Names what does not belong to it.
     pub fn check(&self, operation: &GraphOperation) -> Result<(), OperationError> {
-        let Marks { labels, types, edge_key } = &self.marks;
+        let Marks { labels, edge_key, .. } = &self.marks;
         let is_node =
             matches!(operation, GraphOperation::CreateNode { .. } | GraphOperation::UpdateNode { .. });
         if !labels.is_empty() && !is_node {
             return Err(OperationError::Detail("a list of labels"));
         }
-        if labels.len() + types.len() > MARKS_MAX {
-            return Err(OperationError::Detail("a list of more than 1,024 labels and types"));
+        if edge_key.is_some() && !matches!(operation, GraphOperation::CreateEdge { .. }) {
+            return Err(OperationError::Detail("an edge's key"));
         }
-        if types.contains_key("/") {
-            return Err(OperationError::Detail("a type for a property named /"));
-        }
-        labels.iter().chain(types.keys()).chain(types.values()).try_for_each(|name| check_label(name))?;
-        match edge_key {
-            Some(_) if !matches!(operation, GraphOperation::CreateEdge { .. }) => {
-                Err(OperationError::Detail("an edge's key"))
-            }
-            Some(key) if key.len() > LABEL_BYTES_MAX => Err(OperationError::KeyTooLong(key.len())),
-            Some(_) | None => Ok(()),
-        }
+        check_marks(&self.marks)
     }
 
     /// The entry of an operation with them.
@@ -101,6 +91,22 @@ impl Extras {
         }
         let said = command::prefixed(KIND_EXTRAS, &(&self.marks, self.if_different), &operation);
         *blake3::hash(&said).as_bytes().first_chunk().expect("a hash has 32 bytes")
+    }
+}
+
+/// # Errors
+/// If the marks are too many or too long.
+pub fn check_marks(Marks { labels, types, edge_key }: &Marks) -> Result<(), OperationError> {
+    if labels.len() + types.len() > MARKS_MAX {
+        return Err(OperationError::Detail("a list of more than 1,024 labels and types"));
+    }
+    if types.contains_key("/") {
+        return Err(OperationError::Detail("a type for a property named /"));
+    }
+    labels.iter().chain(types.keys()).chain(types.values()).try_for_each(|name| check_label(name))?;
+    match edge_key {
+        Some(key) if key.len() > LABEL_BYTES_MAX => Err(OperationError::KeyTooLong(key.len())),
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -27,11 +27,17 @@ use kotoba_node::{
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    net::{credentials::Signature, exposure::Exposure, secret::ClusterSecret, serve::Listener, tls::Tls},
+    net::{
+        credentials::{Credentials, Signature},
+        exposure::Exposure,
+        secret::ClusterSecret,
+        serve::Listener,
+        tls::Tls,
+    },
     types::{ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, TlsConfig, Tuning},
 };
 use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
-use kotoba_session::{Databases, TransactionManager, supervision::budget::Budget};
+use kotoba_session::{ArchiveConfig, Databases, TransactionManager, supervision::budget::Budget};
 use kotoba_storage::wal::{DataDirLock, LogId};
 use tokio::{sync::watch, task::JoinHandle};
 use tonic::service::RoutesBuilder;
@@ -40,6 +46,7 @@ use tonic::service::RoutesBuilder;
 use super::service::bolt::{BoltConfig, BoltListener};
 use super::service::{
     Access, Services, Serving,
+    audit::Logs,
     consistency_checker::ConsistencyChecker,
     health::{Condition, Health},
     http::Http,
@@ -84,6 +91,10 @@ pub struct NodeConfig {
     pub bolt: Option<BoltConfig>,
     /// Its gRPC services ask nobody for a password.
     pub without_passwords: bool,
+    /// The user to create if there is none.
+    pub first_admin: Option<Credentials>,
+    pub archive: Option<ArchiveConfig>,
+    pub logs: Logs,
 }
 
 impl NodeConfig {
@@ -473,7 +484,20 @@ impl BringUp {
         });
         let databases = Databases::start(&router, budget, scheduler, files, data_dir)?;
         let transactions = Arc::clone(&databases.default);
-        self.services.open(Serving::new(router, own_session, views, queue.clone(), databases));
+        if let Some(admin) = &self.config.first_admin {
+            transactions.ensure_first_admin(admin.clone());
+        }
+        if let Some(archive) = &self.config.archive {
+            databases.start_archive(archive.clone());
+        }
+        self.services.open(Serving::new(
+            router,
+            own_session,
+            views,
+            queue.clone(),
+            databases,
+            self.config.logs.clone(),
+        ));
         kotoba_runtime::spawn(self.services.clone().clean_files(self.config.data_dir.clone()));
         kotoba_runtime::spawn(self.services.clone().repair_states(self.config.data_dir.clone()));
         Ok(Assembled { handle, queue, peers, driving, transactions })

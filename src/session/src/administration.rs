@@ -1,17 +1,55 @@
 //! Listing and changing users, for statements and for gRPC.
 
+use std::{sync::Arc, time::Duration};
+
 use futures_util::future::{BoxFuture, join_all};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::Register;
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::users::{Accounts, Change, Login, log_changes, refused};
 use kotoba_query::{IfExists, UserCommand, UserInfo};
-use kotoba_rpc::{error::ClusterError, types::Role};
-use tokio::time::timeout;
+use kotoba_rpc::{error::ClusterError, net::credentials::Credentials, types::Role};
+use tokio::time::{sleep, timeout};
 
-use super::{TransactionManager, supervision::registry::PEER_TIMEOUT};
+use super::{TransactionManager, history::retention::unless_stopped, supervision::registry::PEER_TIMEOUT};
+
+/// Between two attempts to create the first admin.
+const RETRY: Duration = Duration::from_millis(500);
 
 impl TransactionManager {
+    /// Creates an admin unless the cluster has users. Until one of the two is known, the node admits no client.
+    pub fn ensure_first_admin(self: &Arc<Self>, admin: Credentials) {
+        if self.users.exist() {
+            return;
+        }
+        self.users.set_awaits_first(true);
+        let manager = Arc::clone(self);
+        kotoba_runtime::spawn(async move {
+            while let Some(created) =
+                unless_stopped(&manager, manager.create_first_admin(admin.clone())).await
+            {
+                let Err(error) = created else { return manager.users.set_awaits_first(false) };
+                kotoba_runtime::warn!("the first admin is not created yet: {}", error.what());
+                sleep(RETRY).await;
+            }
+        });
+    }
+
+    async fn create_first_admin(
+        &self,
+        Credentials { user: name, password }: Credentials,
+    ) -> Result<(), ClusterError> {
+        self.refresh_registers().await?;
+        if self.users.accounts()?.iter().next().is_some() {
+            return Ok(());
+        }
+        self.change_users(
+            &Login::trusted(),
+            Change::Add { name, password, role: None, if_exists: IfExists::Keep },
+        )
+        .await
+    }
+
     /// All users, with every change that was acknowledged before.
     pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
         Box::pin(async move {
@@ -116,10 +154,11 @@ impl TransactionManager {
         })
     }
 
-    /// Has every member fetch the latest users, which it does to list them.
+    /// Has every other member fetch the latest users, which it does to list them.
     async fn propagate_users(&self) {
         let mut calls = Vec::new();
-        for (_, member) in self.router.routing.meta().active() {
+        for (_, member) in self.router.routing.meta().active().filter(|(peer, _)| *peer != self.router.peer())
+        {
             if let Ok(mut client) = self.router.channels.users(&member.address) {
                 calls.push(async move { client.list_users(v1::ListUsersRequest {}).await });
             }

@@ -12,6 +12,7 @@
 extern crate kotoba_base;
 
 mod administration;
+mod archive;
 mod backoff;
 mod backup;
 mod calls;
@@ -24,6 +25,7 @@ mod environment;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod history;
+mod import;
 mod locks;
 mod peer_requests;
 mod procedure_host;
@@ -68,7 +70,10 @@ use kotoba_search::IndexDirectory;
 use kotoba_txn::{Attempt, Timestamp};
 use tokio::{sync::mpsc, time::Instant};
 
-pub use self::databases::Databases;
+pub use self::{
+    archive::{ArchiveConfig, ArchiveStatus},
+    databases::Databases,
+};
 use self::{
     closed::ClosingService,
     commit::{

@@ -210,6 +210,8 @@ pub enum Outcome {
     Unfinished,
     /// A one-phase commit has had no effect, and a two-phase commit may still succeed. From feature level 9.
     Inconclusive,
+    /// A batch of an import has created so many entities at this timestamp. Its others were there.
+    Imported(u32, Timestamp),
 }
 
 impl Outcome {
@@ -222,7 +224,7 @@ impl Outcome {
             Self::Decided(_) => !mutant!(M193),
             Self::Refused => !mutant!(M194),
             Self::Inconclusive => !mutant!(M331),
-            Self::Done | Self::Written(_) | Self::Committed(_) => true,
+            Self::Done | Self::Written(_) | Self::Committed(_) | Self::Imported(..) => true,
         }
     }
 }

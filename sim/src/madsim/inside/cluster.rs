@@ -524,6 +524,9 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
             [plan.settings.clone().gen_range(0..4)];
         builder = builder.limits(limits);
     }
+    if plan.profile.swarm.has(super::swarm::Feature::Archive) {
+        builder = builder.archive(super::object_store::config());
+    }
     if plan.profile.tls {
         builder = builder.tls(tls_files());
     }

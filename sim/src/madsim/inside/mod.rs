@@ -17,6 +17,7 @@ mod health;
 mod host;
 mod load;
 mod main;
+mod object_store;
 mod operator;
 mod overseer;
 mod profile;

@@ -30,6 +30,10 @@ pub(super) enum Feature {
     Tenants,
     /// With tenants: backups among the faults, and a restore.
     Backups,
+    /// With tenants that take no backups: an archive in a store that fails, and a restore from it.
+    Archive,
+    /// With tenants: they also import batches.
+    Imports,
     /// With tenants: a retention of seconds.
     Retention,
     /// A member dies, and the others' disks may lack room for its replicas.
@@ -57,7 +61,7 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 21] = [
+    const ODDS: [(Self, u64, u64); 23] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
         (Self::RelationshipConstraints, 3, 0),
@@ -66,6 +70,8 @@ impl Feature {
         (Self::History, 9, 0),
         (Self::Tenants, 6, 0),
         (Self::Backups, 2, 0),
+        (Self::Archive, 1, 0),
+        (Self::Imports, 2, 0),
         (Self::Retention, 2, 0),
         (Self::FiniteDisks, 16, 0),
         (Self::Searches, 5, 0),
@@ -81,7 +87,9 @@ impl Feature {
         (Self::FalseAlarms, 20, 12),
     ];
     /// The others need the shared graph.
-    const WITH_TENANTS: [Self; 7] = [
+    const WITH_TENANTS: [Self; 9] = [
+        Self::Archive,
+        Self::Imports,
         Self::Tenants,
         Self::Backups,
         Self::Retention,
@@ -154,6 +162,9 @@ impl Swarm {
         }
         if features.contains(&Feature::Tenants) {
             features.retain(|feature| Feature::WITH_TENANTS.contains(feature));
+        }
+        if !features.contains(&Feature::Tenants) || features.contains(&Feature::Backups) {
+            features.remove(&Feature::Archive);
         }
         if nodes.has_databases && (has_transactions || picker.one_in("Repartitioning", 2)) {
             features.insert(Feature::Repartitioning);

@@ -943,4 +943,14 @@ mutants! {
         "a write after the projection, and a call at another node";
     M463 Node Safety "a cached named graph outlives an erasure",
         "an erasure of a projected node";
+    M464 Node Safety "the archiver advances although the store has refused a segment",
+        "a failing store";
+    M465 Node Safety "the archiver skips changes that were collected",
+        "an outage of the store that is longer than the retention";
+    M466 Node Safety "a restore from the archive ignores later erasures",
+        "a restore to a time before an erasure";
+    M467 Node Liveness "no full backup follows a gap in the archive",
+        "an outage of the store that is longer than the retention";
+    M468 Node Safety "the archiver reads below a timestamp that is not closed",
+        "a commit that is under way";
 }

@@ -32,8 +32,7 @@ pub fn import(paths: &[PathBuf], flags: &[&str]) -> Result<Vec<FileEntity>, Clus
         let properties = node.properties().expect(READABLE);
         entities.push(FileEntity { name: node.name, ends: None, properties, marks: node.marks });
     }
-    for edge in load.sink.edges.read()? {
-        let edge = edge.expect(READABLE);
+    for edge in load.sink.edges.in_file_order().expect(READABLE) {
         let properties = edge.properties().expect(READABLE);
         let Ends { label, from, to } = edge.name;
         entities.push(FileEntity { name: label, ends: Some([from, to]), properties, marks: edge.marks });

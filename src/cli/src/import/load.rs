@@ -29,6 +29,11 @@ use crate::{
 pub(super) struct Place(usize, u64);
 
 impl Place {
+    /// Bytes in the same order.
+    pub(super) fn sort_key(self) -> [u8; 16] {
+        ((self.0 as u128) << 64 | u128::from(self.1)).to_be_bytes()
+    }
+
     pub(super) fn file(self) -> usize {
         self.0
     }
@@ -68,6 +73,7 @@ pub(super) struct Record<T> {
     pub(super) place: Place,
     pub(super) name: T,
     /// The properties, as those of a node.
+    #[serde(with = "serde_bytes")]
     pub(super) block: Vec<u8>,
     pub(super) marks: Marks,
 }

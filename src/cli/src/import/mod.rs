@@ -7,8 +7,10 @@
 //! With `--to-backup` the same readers feed `offline`, which needs no cluster. Cypher is run by `script`.
 
 mod args;
+mod batches;
 mod collisions;
 mod duplicates;
+mod edge_spool;
 mod existing_edges;
 mod formats;
 #[cfg(feature = "fuzzing")]
@@ -28,10 +30,12 @@ mod tests;
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, no_marks};
 use kotoba_graph::{Change, Cid};
 use kotoba_query::Map;
 use kotoba_rpc::error::ClusterError;
+use kotoba_storage::sort::Sorter;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
@@ -42,14 +46,15 @@ pub(super) use self::{
 use self::{
     args::{Missing, Options},
     existing_edges::{Existing, ExistingEdges},
-    load::{END_MISSING, Load, Skipped},
+    load::{END_MISSING, Ends, Files, Load, Skipped},
     notes::subject,
+    rejects::Rejects,
     spools::Spools,
     steps::{Cluster, Step, Steps},
 };
 use super::{
     connect::connect,
-    files::text::Text,
+    files::{no_room, text::Text},
     output::{self, columns, row},
     progress::Progress,
 };
@@ -156,6 +161,13 @@ impl Tally {
         }
     }
 
+    fn add(&mut self, other: &Self) {
+        self.created += other.created;
+        self.updated += other.updated;
+        self.unchanged += other.unchanged;
+        self.diverged += other.diverged;
+    }
+
     fn all(&self) -> u64 {
         self.created + self.updated + self.unchanged
     }
@@ -181,13 +193,18 @@ pub(super) async fn import_text(
 
 async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> Result<Report, ClusterError> {
     let fsyncs_before = fsyncs(client).await?;
-    let cluster =
-        Cluster { client, partitions: client.partitions().await?, takes_marks: client.takes_marks().await? };
+    let mut cluster = Cluster {
+        client,
+        partitions: client.partitions().await?,
+        takes_marks: client.takes_marks().await?,
+        takes_batches: false,
+    };
     if load.has_marks && !cluster.takes_marks {
         return Err(no_marks());
     }
     if cluster.takes_marks && !options.dry_run {
-        start_oracle(client).await;
+        cluster.takes_batches = start_oracle(client).await
+            && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number();
     }
     let began = Instant::now();
     let has_matches = matching::find(client, load, cluster.partitions).await?;
@@ -210,10 +227,10 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     let mut nodes = nodes
         .chain(implied.read()?.map(|node| Step::of_node(node?, true, named)))
         .filter_map(Result::transpose);
-    let mut equal_edges = 0;
+    let (mut equal_edges, mut left_out) = (0, edge_spool::sorter());
     let edge_steps = edges.read()?.map(|edge| {
         let edge = edge?;
-        let place = edge.place;
+
         let existing = match existing.as_mut().map_or(Ok(None), |existing| existing.take(&edge, named))? {
             Some(Existing::Equal) => {
                 equal_edges += 1;
@@ -222,20 +239,13 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             Some(Existing::Keyed(edge)) => Some(edge),
             None => None,
         };
-        let why = if edge.marks.edge_key.is_some() && !cluster.takes_marks {
-            "edges with a key, or equal to others, need feature level 4"
-        } else if let Some(step) = Step::of_edge(&edge, existing, named)? {
-            return Ok(Some(step));
-        } else {
-            END_MISSING
-        };
-        skipped.entry(why).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
-        if let Some(rejects) = rejects {
-            let row = json!({ "edge": edge.name.label, "from": edge.name.from, "to": edge.name.to });
-            rejects.add(files, place, why, &row.to_string())?;
-            rejects.flush()?;
+        let needs_level = edge.marks.edge_key.is_some() && !cluster.takes_marks;
+        let step = if needs_level { None } else { Step::of_edge(&edge, existing, named)? };
+        if step.is_none() {
+            let record = postcard::to_allocvec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
+            left_out.push(&[&edge.place.sort_key()], &[&record]).map_err(no_room)?;
         }
-        Ok(None)
+        Ok(step)
     });
     let mut edge_steps = edge_steps.filter_map(Result::transpose);
     let (mut tallies, mut acknowledged) = ([Tally::default(), Tally::default()], 0);
@@ -256,6 +266,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         }
     }
     drop(edge_steps);
+    report_left_out(left_out, files, skipped, rejects.as_mut())?;
     let (seconds, [nodes, mut edges]) = (began.elapsed().as_secs_f64(), tallies);
     edges.unchanged += equal_edges;
     let during =
@@ -264,10 +275,35 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     Ok(Report { nodes, edges, acknowledged, seconds, fsyncs })
 }
 
+/// Counts and lists the edges that were not sent, in the order of the files.
+fn report_left_out(
+    edges: Sorter,
+    files: &Files,
+    skipped: &mut Skipped,
+    mut rejects: Option<&mut Rejects>,
+) -> Result<(), ClusterError> {
+    let mut edges = edges.finish().map_err(no_room)?;
+    while let Some((_, record)) = edges.peek() {
+        let (place, Ends { label, from, to }, needs_level) = postcard::from_bytes(record).map_err(no_room)?;
+        let why = if needs_level {
+            "edges with a key, or equal to others, need feature level 4"
+        } else {
+            END_MISSING
+        };
+        skipped.entry(why).or_insert_with(|| (0, files.name(place).to_string())).0 += 1;
+        if let Some(rejects) = &mut rejects {
+            rejects.add(files, place, why, &json!({ "edge": label, "from": from, "to": to }).to_string())?;
+        }
+        edges.advance().map_err(no_room)?;
+    }
+    rejects.map_or(Ok(()), Rejects::flush)
+}
+
 /// Until a cluster has issued a timestamp, its single writes all have timestamp 0, and history cannot tell imports apart.
-async fn start_oracle(client: &Client) {
-    // Release 0.2 has neither the procedure nor history, and writes need no oracle: so no failure matters.
-    let _ = timeout(ORACLE_WAIT, client.cypher("CALL db.timestamp()", &Map::new())).await;
+/// Returns whether the oracle answers.
+async fn start_oracle(client: &Client) -> bool {
+    // Release 0.2 has neither the procedure nor history, and single writes need no oracle.
+    matches!(timeout(ORACLE_WAIT, client.cypher("CALL db.timestamp()", &Map::new())).await, Ok(Ok(_)))
 }
 
 async fn fsyncs(client: &Client) -> Result<BTreeMap<String, u64>, ClusterError> {

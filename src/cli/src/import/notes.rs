@@ -38,7 +38,9 @@ impl<T: Copy + Serialize + DeserializeOwned> Notes<T> {
 
     pub(super) fn set(&mut self, subject: Subject, note: T) -> Result<(), ClusterError> {
         self.newest.insert(subject, note);
-        if self.newest.len() * size_of::<(Subject, T)>() < BYTES {
+        // The table is filled as far as it is allocated.
+        if self.newest.len() * size_of::<(Subject, T)>() < BYTES || self.newest.len() < self.newest.capacity()
+        {
             return Ok(());
         }
         let pages = match &mut self.older {

@@ -1,13 +1,13 @@
-//! The sink of an online import: what the files say waits in their order, until it is compared with the cluster and sent.
+//! The sink of an online import: what the files say waits in temporary files, until it is compared with the cluster and sent.
 
 use kotoba_graph::Cid;
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    edge_spool::EdgeSpool,
     load::{Ends, NewNode, Place, Record, Sink, duplicate_key},
     notes::{Notes, subject},
-    parallel::ParallelEdges,
 };
 use crate::files::spool::Spool;
 
@@ -34,13 +34,12 @@ pub(super) struct Spools {
     pub(super) nodes: Spool<Record<String>>,
     /// Nodes that are created unless the files or the cluster have them.
     pub(super) implied: Spool<Record<String>>,
-    pub(super) edges: Spool<Record<Ends>>,
+    pub(super) edges: EdgeSpool,
     /// Every name once, with where it stands first.
     pub(super) names: Spool<(Place, String)>,
     pub(super) named: Notes<Named>,
     /// Whether any name is a CID.
     pub(super) has_cids: bool,
-    parallel: ParallelEdges,
 }
 
 impl Spools {
@@ -48,11 +47,10 @@ impl Spools {
         Ok(Self {
             nodes: Spool::new()?,
             implied: Spool::new()?,
-            edges: Spool::new()?,
+            edges: EdgeSpool::new(),
             names: Spool::new()?,
             named: Notes::default(),
             has_cids: false,
-            parallel: ParallelEdges::default(),
         })
     }
 
@@ -88,12 +86,9 @@ impl Sink for Spools {
         self.implied.push(&record)
     }
 
-    fn edge(&mut self, mut edge: Record<Ends>) -> Result<(), ClusterError> {
+    fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError> {
         self.mention(edge.place, &edge.name.from)?;
         self.mention(edge.place, &edge.name.to)?;
-        let content = (&edge.name, &edge.marks.types, &edge.block);
-        let content = subject(&postcard::to_allocvec(&content).expect("plain data always encodes"));
-        edge.marks.edge_key = self.parallel.distinguish(content, edge.marks.edge_key.take())?;
         self.edges.push(&edge)
     }
 }

@@ -2,20 +2,23 @@
 
 use std::{
     collections::BTreeMap,
+    mem::take,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{
     Client, Job, Pipeline, PipelineOptions, ReadFrom, Refusals,
     v1::{self, operation::Kind},
 };
 use kotoba_consensus::placement::partition_of;
-use kotoba_graph::{Block, Change, Cid, EdgeBlock, Generation};
+use kotoba_graph::{Block, Change, Cid, EdgeBlock, Generation, NodeBlock};
 use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
 
 use super::{
     IN_FLIGHT, Tally,
+    batches::Batcher,
     load::{Content, Ends, Files, Place, Record},
     notes::{Notes, subject},
     spools::Named,
@@ -24,7 +27,7 @@ use crate::{files::at, progress::Progress, properties::to_wire};
 
 /// One write.
 pub(super) struct Step {
-    place: Place,
+    pub(super) place: Place,
     /// The node, or the one that the edge leaves.
     node: Cid,
     content: Content,
@@ -34,7 +37,7 @@ pub(super) struct Step {
 enum Action {
     Create { key: String },
     Update { is_first: bool },
-    Connect { label: String, target: Cid, lives: Option<(u64, u64)> },
+    Connect { label: String, target: Cid, lives: (Option<u64>, Option<u64>) },
     UpdateEdge { edge: Cid },
 }
 
@@ -69,7 +72,7 @@ impl Step {
         let known = |name: &str| named.get(subject(name.as_bytes())).map(Option::unwrap_or_default);
         let (from, to) = (known(&record.name.from)?, known(&record.name.to)?);
         let Some((node, target)) = from.cid().zip(to.cid()) else { return Ok(None) };
-        let lives = from.there.zip(to.there).map(|((_, from), (_, to))| (from, to));
+        let lives = [from, to].map(|end| end.there.map(|(_, generation)| generation)).into();
         let mut content = Content { properties: record.properties()?, marks: record.marks.clone() };
         let action = match existing {
             Some(edge) => {
@@ -79,6 +82,37 @@ impl Step {
             None => Action::Connect { label: record.name.label.clone(), target, lives },
         };
         Ok(Some(Self { place: record.place, node, content, action }))
+    }
+
+    /// The first block of the entity that it creates, if it creates one. A new endpoint is taken to be in its first generation.
+    pub(super) fn first_block(&mut self) -> Result<Option<Bytes>, ClusterError> {
+        let Content { properties, marks } = &mut self.content;
+        let block;
+        (block, *properties) = match &self.action {
+            Action::Create { key } => {
+                let node = NodeBlock {
+                    key: Some(key.clone()).filter(|key| !key.is_empty()),
+                    properties: take(properties),
+                };
+                (node.encode_with(marks)?, node.properties)
+            }
+            Action::Connect { label, target, lives: (from, to) } => {
+                let [source_generation, target_generation] =
+                    [from, to].map(|life| life.map_or(Generation::FIRST, Generation));
+                let (label, properties) = (label.clone(), take(properties));
+                let edge = EdgeBlock {
+                    label,
+                    source: self.node,
+                    target: *target,
+                    source_generation,
+                    target_generation,
+                    properties,
+                };
+                (edge.encode_with(marks)?, edge.properties)
+            }
+            Action::Update { .. } | Action::UpdateEdge { .. } => return Ok(None),
+        };
+        Ok(Some(block))
     }
 
     fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster<'_>) -> Job {
@@ -111,7 +145,9 @@ impl Step {
         };
         let Content { properties, marks } = self.content;
         match self.action {
-            Action::Create { .. } | Action::Connect { lives: None, .. } => Ok(Change::Created),
+            Action::Create { .. } | Action::Connect { lives: (None, _) | (_, None), .. } => {
+                Ok(Change::Created)
+            }
             Action::Update { .. } | Action::UpdateEdge { .. } => {
                 let entity = if let Action::UpdateEdge { edge } = self.action { edge } else { self.node };
                 let Some(node) = client.entity(&entity.to_string(), from.clone()).await? else {
@@ -129,7 +165,7 @@ impl Step {
                 let is_same = marks.labels.is_subset(&marked.labels) && properties.iter().all(is_same);
                 Ok(if is_same { Change::Unchanged } else { Change::Changed })
             }
-            Action::Connect { label, target, lives: Some((source_life, target_life)) } => {
+            Action::Connect { label, target, lives: (Some(source_life), Some(target_life)) } => {
                 let [source_generation, target_generation] = [source_life, target_life].map(Generation);
                 let edge = EdgeBlock {
                     label,
@@ -151,6 +187,7 @@ pub(super) struct Cluster<'c> {
     pub(super) client: &'c Client,
     pub(super) partitions: u32,
     pub(super) takes_marks: bool,
+    pub(super) takes_batches: bool,
 }
 
 /// What has come of writes so far.
@@ -190,6 +227,8 @@ impl Cluster<'_> {
         files: &Files,
         tally: &mut Tally,
     ) -> Result<(), ClusterError> {
+        let (mut batcher, progress) = (Batcher::new(self, steps, files)?, Arc::new(progress));
+        let completed = Arc::clone(&progress);
         let answers = Arc::new(Mutex::new(Answers::default()));
         let (shared, options) = (
             Arc::clone(&answers),
@@ -201,14 +240,22 @@ impl Cluster<'_> {
                 let Some((place, expected)) = answers.under_way.remove(&completion.request_id) else {
                     return;
                 };
-                progress.one_more();
+                completed.one_more();
                 match completion.outcome {
                     Ok(_) => answers.tally.count(change.unwrap_or(expected)),
                     Err(error) => _ = answers.failure.get_or_insert((place, error)),
                 }
             });
-        for (id, step) in (1..).zip(steps) {
-            let step = step?;
+        let mut batched = Ok(());
+        for id in 1.. {
+            let step =
+                match batcher.next_single(&progress, tally, || locked(&answers).failure.is_some()).await {
+                    Ok(Some(step)) => step,
+                    end => {
+                        batched = end.map(drop);
+                        break;
+                    }
+                };
             let (place, expected) = match step.action {
                 // Such a cluster would write a version for each node of a file that comes again.
                 Action::Update { is_first: true } if !self.takes_marks => {
@@ -227,8 +274,8 @@ impl Cluster<'_> {
             }
         }
         pipeline.finish().await?;
-        let answers = std::mem::take(&mut *locked(&answers));
-        *tally = answers.tally;
-        answers.failure.map_or(Ok(()), |(place, error)| Err(at(files.name(place))(error)))
+        let answers = take(&mut *locked(&answers));
+        tally.add(&answers.tally);
+        answers.failure.map_or(batched, |(place, error)| Err(at(files.name(place))(error)))
     }
 }

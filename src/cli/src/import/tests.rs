@@ -30,7 +30,7 @@ fn shown(files: &[(&str, &[u8])], options: &Options) -> String {
     let nodes = load.sink.nodes.read().unwrap().chain(load.sink.implied.read().unwrap()).map(Result::unwrap);
     let mut lines: Vec<_> =
         nodes.map(|node| line(&node.name, node.properties().unwrap(), &node.marks)).collect();
-    for edge in load.sink.edges.read().unwrap().map(Result::unwrap) {
+    for edge in load.sink.edges.in_file_order().unwrap() {
         let load::Ends { label, from, to } = &edge.name;
         lines.push(line(&format!("{from}-{label}->{to}"), edge.properties().unwrap(), &edge.marks));
     }

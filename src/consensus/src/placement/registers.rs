@@ -27,6 +27,9 @@ pub enum Register {
     /// The definitions of named graphs. From feature level 10.
     #[doc(hidden)]
     NamedGraphs,
+    /// The erasures that are not archived yet. From feature level 10.
+    #[doc(hidden)]
+    Erasures,
 }
 
 /// All values.
@@ -100,6 +103,7 @@ impl Registers {
     #[doc(hidden)]
     pub fn remove_transient(&mut self) {
         self.values.remove(&Register::NamedGraphs);
+        self.values.remove(&Register::Erasures);
     }
 
     /// Whether a program needs feature level 10 to read them.

@@ -6,15 +6,15 @@ use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Cid, EdgeBlock, content,
+    Cid, EdgeBlock, Generation, archive, content,
     cut::Cut,
     digest::{row_sum, version_sum},
     guard::Defined,
     history::Horizon,
     level,
     rows::{
-        self, CLOCK, COUNTERS, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin, RECORD,
-        SESSION, USER, VersionItem, When,
+        self, CLOCK, COUNTERS, FarEnd, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin,
+        RECORD, SESSION, USER, VersionItem, When,
     },
     session::Counters,
     transaction::parse_clock,
@@ -81,6 +81,16 @@ impl Item {
         (horizon != Horizon::default()).then(|| Self::plain(Horizon::key(group), horizon.encode()))
     }
 
+    /// The horizon of a partition whose history is complete from `oldest` on, and has lost nothing to an erasure from `unerased` on.
+    pub fn horizon_at(group: GroupId, oldest: Timestamp, unerased: Timestamp) -> Self {
+        Self::plain(Horizon::key(group), Horizon { oldest, unerased, ..Horizon::default() }.encode())
+    }
+
+    /// The name of the user with this key.
+    pub fn user_name(group: GroupId, user: u64, name: &str) -> Self {
+        Self::plain(rows::key(group, USER, &[&user.to_be_bytes()]), name.into())
+    }
+
     /// The clock of a partition from `index` on.
     pub fn clock(group: GroupId, index: Index, clock: Timestamp) -> Self {
         Self::plain(rows::key(group, CLOCK, &[&index.0.to_be_bytes()]), clock.0.to_le_bytes().into())
@@ -109,6 +119,21 @@ impl Item {
         let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
         rows::put_item(&mut value, when, origin, block);
         Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
+    }
+}
+
+impl archive::Version {
+    /// The item of a snapshot. Only an entity's oldest version may be truncated there.
+    pub fn into_item(self, group: GroupId) -> Item {
+        let target = self.endpoints.map(|ends| FarEnd {
+            node: ends.target,
+            source_generation: Generation(ends.source_generation),
+            target_generation: Generation(ends.target_generation),
+        });
+        let origin = self.is_truncated.then_some(Origin { target, key: self.key });
+        let when = When { index: Index(self.index), number: Some(self.timestamp), stamp: self.stamp };
+        let entity = [&rows::group_prefix(group)[..], &self.entity].concat();
+        Item::version(&entity, Cid::of(&self.block), origin.as_ref(), &self.block, when)
     }
 }
 

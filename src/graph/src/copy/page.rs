@@ -15,6 +15,7 @@ use super::{
     pin::{Pin, pin_of},
 };
 use crate::{
+    archive,
     changes::{self, ChangeRow, ChangeScan},
     content,
     cursor::Cursor,
@@ -61,6 +62,8 @@ pub enum Pass {
     Loaded,
     /// The bytes of the graph's rows.
     Size,
+    /// Records for a continuous backup, without a pin.
+    Archive(archive::Selection),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +87,10 @@ pub struct Page {
     pub has_more: bool,
     /// The result of a pass without records.
     pub sum: u128,
+    /// The encoded records of [`Pass::Archive`], and the lowest timestamp for which they are complete.
+    #[serde(with = "serde_bytes")]
+    pub archived: Vec<u8>,
+    pub horizon: Timestamp,
 }
 
 /// # Errors
@@ -99,6 +106,9 @@ pub fn read_page(
     let holders = || left_from(view, group, None).map(|(_, holders)| Vec::from_iter(holders));
     let closed = || cut::closed_timestamp(view, group, None, None);
     match (pass, pin_of(view, group, copy)?) {
+        (Pass::Archive(selection), _) => {
+            reader.page = archive::read_page(view, group, selection, &request.after)?;
+        }
         (Pass::Size, _) => reader.measure(&after)?,
         (Pass::Loaded, _) => match view.get(&load::key(group))? {
             Some(row) => reader.page.sum = load::parse(&row)?,

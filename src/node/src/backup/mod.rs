@@ -25,7 +25,6 @@ mod restore;
 mod tests;
 #[cfg(not(madsim))]
 mod unfinished;
-#[cfg(not(madsim))]
 mod writer;
 
 use std::{
@@ -44,27 +43,22 @@ use kotoba_graph::{
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs::{self, File};
 use kotoba_storage::graph_store::StoreError;
-#[cfg(not(madsim))]
 use kotoba_storage::sort::SortLimits;
 use kotoba_txn::Timestamp;
 
 pub use self::{
     manifest::{Manifest, SavedPartition, rewind_schema},
     restore::{Backup, FirstNode},
-};
-#[cfg(not(madsim))]
-pub use self::{
-    repartition::Repartitioning,
-    unfinished::Unfinished,
     writer::{BackupWriter, Shape},
 };
+#[cfg(not(madsim))]
+pub use self::{repartition::Repartitioning, unfinished::Unfinished};
 
 /// The file that makes a backup complete.
 pub const MANIFEST: &str = "backup.json";
 const ANCHORS: &str = "anchors.json";
 /// The cluster id of a backup that `import --to-backup` has written.
 pub const IMPORTED: &str = "offline import";
-#[cfg(not(madsim))]
 const SORT_LIMITS: SortLimits = if cfg!(test) { SortLimits::TINY } else { SortLimits::DEFAULT };
 
 /// The file of a partition.

@@ -57,16 +57,25 @@ impl Unfinished {
     /// # Errors
     /// Where that cannot be done: the directory is then of no use.
     pub fn finish(self, first: Option<&str>, last: &str) -> Result<(), ClusterError> {
-        let put = |name: &OsStr| fs::rename(self.path.join(name), self.target.join(name));
+        let staged = self.path.clone();
+        self.finish_from(&staged, first, last)
+    }
+
+    /// The same for the files of a folder within [`Self::path`].
+    ///
+    /// # Errors
+    /// Like [`Self::finish`].
+    pub fn finish_from(self, staged: &Path, first: Option<&str>, last: &str) -> Result<(), ClusterError> {
+        let put = |name: &OsStr| fs::rename(staged.join(name), self.target.join(name));
         let finish = || {
-            File::open(&self.path)?.sync_all()?;
+            File::open(staged)?.sync_all()?;
             if let Some(name) = first {
                 put(name.as_ref())?;
                 File::open(&self.target)?.sync_all()?;
             }
-            for entry in std::fs::read_dir(&self.path)? {
+            for entry in std::fs::read_dir(staged)? {
                 let name = entry?.file_name();
-                if name != last {
+                if name != last && name != LOCK_FILE {
                     put(&name)?;
                 }
             }

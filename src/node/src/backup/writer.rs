@@ -1,7 +1,6 @@
 //! Writing the partitions of a backup from items in any order.
 
 use std::{
-    fs::File,
     io,
     path::{Path, PathBuf},
 };
@@ -17,6 +16,7 @@ use kotoba_graph::{
     group_prefix,
 };
 use kotoba_rpc::error::ClusterError;
+use kotoba_runtime::fs::File;
 use kotoba_storage::sort::{Sorted, Sorter};
 
 use super::{SORT_LIMITS, SavedPartition, file_name, unwritable};
@@ -36,7 +36,7 @@ impl Shape {
         partition_of(&node.to_bytes(), self.partitions).group()
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         (0..self.partitions).map(|partition| PartitionId(partition).group())
     }
 }
@@ -96,8 +96,8 @@ impl Written {
         shape: Shape,
         items: &mut Sorted,
     ) -> io::Result<()> {
-        let (file, prefix, mut last) = (File::create(path)?, group_prefix(partition.group()), Vec::new());
-        let mut snapshot = SnapshotWriter::new(&file, partition.group(), shape.position)?;
+        let (mut file, prefix, mut last) = (File::create(path)?, group_prefix(partition.group()), Vec::new());
+        let mut snapshot = SnapshotWriter::new(&mut file, partition.group(), shape.position)?;
         while let Some((key, record)) = items.peek().filter(|(key, _)| key.starts_with(&prefix)) {
             if key == last {
                 self.duplicates += 1;

@@ -38,6 +38,7 @@ pub enum Call {
     BoltRun,
     BoltCommit,
     PageRun,
+    ImportBatch,
 }
 
 impl Call {
@@ -56,6 +57,7 @@ impl Call {
         Self::BoltRun,
         Self::BoltCommit,
         Self::PageRun,
+        Self::ImportBatch,
     ];
 }
 

@@ -207,7 +207,7 @@ impl Router {
     }
 
     /// The same where there are transactions: see [`target_life`](kotoba_graph::single::target_life).
-    pub(crate) async fn target_lives(
+    pub async fn target_lives(
         &self,
         partition: PartitionId,
         targets: Vec<(Cid, u64)>,

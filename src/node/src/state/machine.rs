@@ -312,7 +312,9 @@ fn apply_graph<S: GraphStore>(
 fn commit_timestamp(told: &ApplyResult) -> Option<Timestamp> {
     match told {
         ApplyResult::Operation(Ok(_), report) => Some(report.number),
-        ApplyResult::Transaction(Ok(Outcome::Committed(at) | Outcome::Decided(Some(at)))) => Some(*at),
+        ApplyResult::Transaction(Ok(
+            Outcome::Committed(at) | Outcome::Decided(Some(at)) | Outcome::Imported(_, at),
+        )) => Some(*at),
         _ => None,
     }
 }

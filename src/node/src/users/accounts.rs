@@ -234,7 +234,7 @@ impl Accounts {
     }
 }
 
-fn check_name(name: &str) -> Result<(), ClusterError> {
+pub fn check_name(name: &str) -> Result<(), ClusterError> {
     let fits = |character: char| character.is_alphanumeric() || "._-@".contains(character);
     if name.is_empty() || name.len() > USER_NAME_BYTES_MAX || !name.chars().all(fits) {
         return Err(refused(format!(

@@ -17,7 +17,10 @@ mod passwords;
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 
 use kotoba_consensus::placement::{Register, database::DatabaseId};
@@ -28,9 +31,10 @@ use kotoba_rpc::{
 };
 
 pub use self::{
-    accounts::{Account, Accounts, Change, refused},
+    accounts::{Account, Accounts, Change, check_name, refused},
     audit::log_changes,
     login::Login,
+    passwords::check_password,
 };
 use self::{
     audit::RefusalLog,
@@ -49,6 +53,8 @@ pub struct Users {
     decoded: Arc<Mutex<(u64, Arc<Accounts>)>>,
     hasher: Arc<Hasher>,
     refusals: Arc<RefusalLog>,
+    /// The node is about to create the first user, and admits nobody until then.
+    awaits_first: Arc<AtomicBool>,
 }
 
 /// The credentials of a login are no longer valid.
@@ -64,6 +70,7 @@ impl Users {
             decoded: Arc::default(),
             hasher,
             refusals: Arc::default(),
+            awaits_first: Arc::default(),
         }
     }
 
@@ -73,8 +80,16 @@ impl Users {
         Self { database, ..self.clone() }
     }
 
+    pub fn set_awaits_first(&self, awaits: bool) {
+        self.awaits_first.store(awaits, SeqCst);
+    }
+
+    pub fn awaits_first(&self) -> bool {
+        self.awaits_first.load(SeqCst)
+    }
+
     pub fn exist(&self) -> bool {
-        !self.cluster.registers.borrow().get(Register::Users).is_empty()
+        self.awaits_first() || !self.cluster.registers.borrow().get(Register::Users).is_empty()
     }
 
     pub fn accounts(&self) -> Result<Arc<Accounts>, ClusterError> {

@@ -26,6 +26,15 @@ pub(super) struct Hasher {
     permit: Arc<Semaphore>,
 }
 
+pub fn check_password(password: &str) -> Result<(), ClusterError> {
+    if password.len() > PASSWORD_BYTES_MAX || password.chars().count() < PASSWORD_CHARACTERS_MIN {
+        return Err(refused(format!(
+            "a password has at least {PASSWORD_CHARACTERS_MIN} characters and at most {PASSWORD_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
 impl Hasher {
     pub(super) fn new() -> Self {
         Self { verified: Mutex::default(), permit: Arc::new(Semaphore::new(1)) }
@@ -33,11 +42,7 @@ impl Hasher {
 
     /// What is stored of a new password.
     pub(super) async fn hash(&self, password: String) -> Result<String, ClusterError> {
-        if password.len() > PASSWORD_BYTES_MAX || password.chars().count() < PASSWORD_CHARACTERS_MIN {
-            return Err(refused(format!(
-                "a password has at least {PASSWORD_CHARACTERS_MIN} characters and at most {PASSWORD_BYTES_MAX} bytes"
-            )));
-        }
+        check_password(&password)?;
         let mut salt = [0; 16];
         random::fill(&mut salt).map_err(internal)?;
         let permit = Arc::clone(&self.permit).acquire_owned().await;

@@ -17,7 +17,7 @@ use crate::{
 const DATABASE_COLUMNS: usize = 13;
 
 /// What `SHOW` lists, and the procedure that does.
-const LISTS: [(&[&str], &str); 9] = [
+const LISTS: [(&[&str], &str); 10] = [
     (&["INDEXES", "INDEX"], "db.indexes"),
     (&["CONSTRAINTS", "CONSTRAINT"], "db.constraints"),
     (&["DATABASES", "DATABASE"], "dbms.databases"),
@@ -26,6 +26,7 @@ const LISTS: [(&[&str], &str); 9] = [
     (&["USER"], "dbms.currentUser"),
     (&["USERS"], "dbms.users"),
     (&["ROLES", "ROLE"], "dbms.roles"),
+    (&["STATEMENTS"], "dbms.statements"),
     (&["TRANSACTIONS", "TRANSACTION"], SHOW),
 ];
 

@@ -27,14 +27,19 @@ pub enum GraphProcedure {
     Settings,
     /// `db.settings.set`
     SetSetting,
+    /// `SHOW STATEMENTS`
+    Statements,
 }
 
 impl GraphProcedure {
     pub(super) const fn effect(self) -> Effect {
         match self {
-            Self::Timestamp | Self::Versions | Self::Changes | Self::Retention | Self::Settings => {
-                Effect::Read
-            }
+            Self::Timestamp
+            | Self::Versions
+            | Self::Changes
+            | Self::Retention
+            | Self::Settings
+            | Self::Statements => Effect::Read,
             Self::Revert => Effect::Write,
             Self::Erase | Self::SetRetention | Self::Hold | Self::Release | Self::SetSetting => {
                 Effect::Irreversible
@@ -44,6 +49,7 @@ impl GraphProcedure {
 
     pub(super) const fn privilege(self) -> Privilege {
         match self.effect() {
+            _ if matches!(self, Self::Statements) => Privilege::Administration,
             Effect::Read => Privilege::Read,
             Effect::Write => Privilege::Write,
             Effect::Irreversible => Privilege::Administration,

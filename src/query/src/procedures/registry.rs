@@ -396,6 +396,12 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::Users(Listing::CurrentUserWithFlags)),
     ),
     (
+        "dbms.statements() :: (database :: STRING, statement :: STRING, calls :: INTEGER, failures :: INTEGER, totalMillis :: FLOAT, \
+         meanMillis :: FLOAT, maxMillis :: FLOAT)",
+        "`SHOW STATEMENTS`.",
+        Graph(GraphProcedure::Statements),
+    ),
+    (
         "dbms.transactions.show(ids :: LIST<ANY>) :: (database :: STRING, transactionId :: STRING, currentQueryId :: STRING, connectionId :: STRING, \
          clientAddress :: STRING, username :: STRING, currentQuery :: STRING, startTime :: STRING, status :: STRING, elapsedTime :: DURATION, \
          protocol :: STRING, metaData :: MAP, currentQueryElapsedTime :: DURATION, estimatedUsedHeapMemory :: INTEGER, node :: STRING)",

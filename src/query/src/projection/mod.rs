@@ -184,6 +184,11 @@ impl Projection {
         self.indexes.iter().find(|index| *index.key == *key)
     }
 
+    #[doc(hidden)]
+    pub fn index_keys(&self) -> impl Iterator<Item = &IndexKey> {
+        self.indexes.iter().map(|index| &*index.key)
+    }
+
     /// The identities of the entities that have these values in an index.
     #[doc(hidden)]
     pub fn identities_with(&self, key: &IndexKey, values: &[super::Value]) -> Vec<[u8; 32]> {

@@ -4,7 +4,7 @@
 //! would store.
 
 use kotoba_error::{ClusterError, ErrorCode};
-use kotoba_graph::{Block, GraphOperation, Properties, Value, single::Extras};
+use kotoba_graph::{Block, GraphOperation, Marks, Properties, Value, single::Extras};
 use kotoba_query::temporal;
 
 /// Types of properties that stand for times.
@@ -27,7 +27,13 @@ pub fn check(extras: &Extras, operation: &GraphOperation) -> Result<(), ClusterE
         }
         GraphOperation::DeleteNode { .. } | GraphOperation::DeleteEdge { .. } => &Properties::new(),
     };
-    let mut types = extras.marks.types.iter();
+    check_types(&extras.marks, properties)
+}
+
+/// # Errors
+/// Names a property that is not of its type.
+pub fn check_types(marks: &Marks, properties: &Properties) -> Result<(), ClusterError> {
+    let mut types = marks.types.iter();
     match types.find(|(name, kind)| !properties.get(*name).is_some_and(|value| fits(value, kind))) {
         Some((name, kind)) => {
             let what = format!("the property {name:?} is no {kind} as `export` writes it");

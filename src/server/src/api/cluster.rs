@@ -71,6 +71,8 @@ struct Settings {
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
     rebuild_after: Setting<Option<Duration>>,
+    #[cfg(madsim)]
+    archive: Option<kotoba_session::ArchiveConfig>,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     bolt: Option<SocketAddr>,
 }
@@ -104,6 +106,8 @@ pub struct KotobaClusterBuilder {
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
     rebuild_after: Setting<Option<Duration>>,
+    #[cfg(madsim)]
+    archive: Option<kotoba_session::ArchiveConfig>,
     bolt: Option<SocketAddr>,
 }
 
@@ -177,6 +181,12 @@ impl KotobaClusterBuilder {
         self
     }
 
+    #[cfg(madsim)]
+    #[doc(hidden)]
+    pub fn archive(self, archive: kotoba_session::ArchiveConfig) -> Self {
+        Self { archive: Some(archive), ..self }
+    }
+
     /// How long a member may be dead or sick before its replicas are rebuilt on the others: at least a second, by default five
     /// minutes. `None` turns that off. The value of the meta group's leader counts, so give all nodes the same.
     pub fn rebuild_after(mut self, delay: Option<Duration>) -> Self {
@@ -240,6 +250,8 @@ impl KotobaClusterBuilder {
                 limits: self.limits,
                 max_feature_level: self.max_feature_level,
                 rebuild_after: self.rebuild_after,
+                #[cfg(madsim)]
+                archive: self.archive,
                 bolt: self.bolt,
             },
             network,
@@ -275,6 +287,8 @@ impl KotobaCluster {
             limits: ResourceLimits::default(),
             max_feature_level: FeatureLevel::CURRENT,
             rebuild_after: Setting::Cluster,
+            #[cfg(madsim)]
+            archive: None,
             bolt: None,
         }
     }
@@ -619,6 +633,12 @@ impl KotobaCluster {
                 .bolt
                 .map(|address| BoltConfig { listen: Some(address), ..BoltConfig::default() }),
             without_passwords: false,
+            first_admin: None,
+            #[cfg(madsim)]
+            archive: self.settings.archive.clone(),
+            #[cfg(not(madsim))]
+            archive: None,
+            logs: crate::service::audit::Logs::default(),
             tie_breaker: false,
         }
     }

@@ -1,13 +1,14 @@
-//! The gRPC service that loads backups, and sends states to replicas that have lost theirs.
+//! The gRPC service that loads backups and batches, and sends states to replicas that have lost theirs.
 
 use kotoba_consensus::{
     placement::database::LayoutId,
     raft::{GroupId, Index},
 };
 use kotoba_db_cluster_proto::v1::{self, copy_service_server::CopyService};
+use kotoba_node::handle::calls::Call;
 use tonic::{Request, Response, Status};
 
-use super::{Answers, Services, answer};
+use super::{Answers, Services, access::Permit, answer};
 
 #[tonic::async_trait]
 impl CopyService for Services {
@@ -37,6 +38,17 @@ impl CopyService for Services {
         let v1::FinishLoadRequest { layout, control } = request.into_inner();
         let finished = async { self.serving()?.databases.finish_load(LayoutId(layout), &control).await };
         answer(finished.await.map(|()| v1::FinishLoadResponse {}))
+    }
+
+    async fn import_batch(
+        &self,
+        request: Request<v1::ImportBatchRequest>,
+    ) -> Result<Response<v1::ImportBatchResponse>, Status> {
+        let (services, user, stopwatch) =
+            (self.of(&request), Permit::user_of(&request), self.stopwatch(Call::ImportBatch)?);
+        answer(stopwatch.stop_with(
+            async { services.serving()?.transactions.import_batch(request.into_inner(), &user).await }.await,
+        ))
     }
 
     type FetchStateStream = Answers<v1::BackupPart>;

@@ -51,6 +51,7 @@ impl Serving {
             queue: self.queue.clone(),
             databases: Arc::clone(&self.databases),
             slow: Arc::clone(&self.slow),
+            logs: self.logs.clone(),
             began: self.began,
         }
     }

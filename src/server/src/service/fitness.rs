@@ -7,6 +7,19 @@ use tonic::{Response, metadata::MetadataValue};
 use super::{Services, Serving};
 
 impl Serving {
+    pub(super) fn is_warming_up(&self, peer: PeerId) -> bool {
+        let warm_up = &self.databases.warm_up;
+        if peer == self.router.peer() { warm_up.is_running() } else { warm_up.is_running_at(peer) }
+    }
+
+    /// Whether this node warms up while another can serve its clients.
+    pub(super) fn defers_to_warm_nodes(&self) -> bool {
+        let is_warm = |peer: PeerId| {
+            !peer.is_tie_breaker() && self.is_fit_for_clients(peer) && !self.is_warming_up(peer)
+        };
+        self.databases.warm_up.is_running() && self.router.peers.connected().into_iter().any(is_warm)
+    }
+
     /// Whether a member, which may be this node, is reachable and neither sick, stopping nor leaving.
     pub(super) fn is_fit_for_clients(&self, peer: PeerId) -> bool {
         let handle = &self.router.handle;
@@ -22,8 +35,9 @@ impl Serving {
 impl Services {
     /// Tells a gRPC client if it should prefer other nodes. It is not refused: only the client knows which ones it reaches.
     pub(super) fn with_fitness<T>(&self, mut response: Response<T>) -> Response<T> {
-        if self.serving().is_ok_and(|serving| !serving.is_fit_for_clients(serving.router.handle.shared.peer))
-        {
+        if self.serving().is_ok_and(|serving| {
+            !serving.is_fit_for_clients(serving.router.peer()) || serving.defers_to_warm_nodes()
+        }) {
             response.metadata_mut().insert(UNFIT_KEY, MetadataValue::from_static("1"));
         }
         response

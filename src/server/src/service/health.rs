@@ -157,6 +157,12 @@ impl Checks<'_> {
         if let Some(cause) = sickness {
             return Some(cause.description());
         }
+        if self.serving.users.awaits_first() {
+            return Some("it waits for the first admin");
+        }
+        if !self.was_ready && self.serving.defers_to_warm_nodes() {
+            return Some("it warms up");
+        }
         if *before == Condition::Ready && groups.iter().all(|group| group.fault.is_none()) {
             return None;
         }

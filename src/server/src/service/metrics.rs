@@ -18,6 +18,7 @@ use kotoba_graph::history::Usage;
 use kotoba_node::{handle::status::GroupStatus, peers::PeerCounters};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, process, tasks};
+use kotoba_session::ArchiveStatus;
 use kotoba_storage::graph_store::StoreFigures;
 use prometheus_client::{
     collector::Collector,
@@ -53,10 +54,15 @@ struct Sight {
     peers: PeerCounters,
     history: Option<Usage>,
     is_erasure_pending: bool,
+    archive: Option<ArchiveStatus>,
+    is_warming_up: bool,
+    dropped_lines: u64,
 }
 
 impl Sight {
-    async fn of(Serving { router, queue, transactions, usage, .. }: &Serving) -> Result<Self, ClusterError> {
+    async fn of(
+        Serving { router, queue, transactions, usage, databases, logs, .. }: &Serving,
+    ) -> Result<Self, ClusterError> {
         let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
         let (shared, routing) = (&router.handle.shared, &router.routing);
@@ -82,6 +88,9 @@ impl Sight {
             store: shared.metrics.store.figures(),
             peers: router.peers.counters(),
             history,
+            archive: databases.archive_status(),
+            is_warming_up: databases.warm_up.is_running(),
+            dropped_lines: logs.dropped(),
             is_erasure_pending: transactions.scrubbed() < transactions.retention()?.erased,
         })
     }
@@ -106,6 +115,29 @@ fn label_of(group: GroupId) -> String {
 struct Figures<'a>(DescriptorEncoder<'a>);
 
 impl Figures<'_> {
+    fn archive(&mut self, status: Option<&ArchiveStatus>) -> fmt::Result {
+        let none = ArchiveStatus::default();
+        let ArchiveStatus { lag, full_backup_overdue, failures, written_bytes, .. } =
+            *status.unwrap_or(&none);
+        self.gauge("archive_enabled", "1 where the node has an archive", status.is_some())?;
+        self.gauge(
+            "archive_lag_seconds",
+            "For how long this node has been trying to archive changes",
+            lag.as_secs(),
+        )?;
+        self.gauge(
+            "archive_full_backup_overdue_seconds",
+            "For how long a full backup has been due here",
+            full_backup_overdue.as_secs(),
+        )?;
+        self.counter("archive_failures", "Failed attempts to archive or expire", failures)?;
+        self.counter(
+            "archive_written_bytes",
+            "Bytes of the segments that this node has archived",
+            written_bytes,
+        )
+    }
+
     fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<u64>) -> fmt::Result {
         self.family(MetricType::Gauge, name, help, [(Vec::new(), value.try_into().unwrap_or(u64::MAX))])
     }
@@ -247,6 +279,17 @@ impl Collector for Sight {
             "database_replicas_faulted",
             "Replicas of databases other than neo4j that are out of service",
             self.failed_in_databases,
+        )?;
+        figures.archive(self.archive.as_ref())?;
+        figures.gauge(
+            "node_warming",
+            "1 while the node rebuilds its projections after a restart",
+            self.is_warming_up,
+        )?;
+        figures.counter(
+            "log_lines_dropped",
+            "Lines that the audit log or the slow-statement log has lost",
+            self.dropped_lines,
         )?;
         let (waiting, refused) = self.queued;
         figures.gauge("queue_waiting", "Writes taken and not yet delivered to their partitions", waiting)?;

@@ -6,6 +6,7 @@
 
 mod absence;
 mod access;
+pub mod audit;
 mod backup;
 #[cfg(not(madsim))]
 pub mod bolt;
@@ -25,6 +26,7 @@ mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
 mod reads_service;
+mod recorder;
 pub(crate) mod replica_repair;
 mod replication;
 mod scrubber;
@@ -75,7 +77,12 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::access::Access;
-use self::{access::Permit, members::Hop, slow::SlowStatements};
+use self::{
+    access::Permit,
+    audit::{CallDetails, Logs},
+    members::Hop,
+    slow::SlowStatements,
+};
 
 /// The answers of a gRPC stream.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -88,12 +95,13 @@ pub struct Serving {
     pub(crate) verify: Arc<dyn VerifyViews>,
     /// It delivers to the default database only.
     pub(crate) queue: Queue,
-    pub(crate) databases: Arc<Databases>,
+    pub databases: Arc<Databases>,
     pub(crate) transactions: Arc<TransactionManager>,
     /// Of writes that come without one.
     pub(crate) own_session: Arc<OwnSession>,
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
+    logs: Logs,
     usage: Arc<history::usage::UsageMeter>,
     began: Instant,
 }
@@ -105,6 +113,7 @@ impl Serving {
         verify: Arc<dyn VerifyViews>,
         queue: Queue,
         databases: Arc<Databases>,
+        logs: Logs,
     ) -> Self {
         let transactions = Arc::clone(&databases.default);
         let reads = Reads::new(Arc::clone(&router));
@@ -119,6 +128,7 @@ impl Serving {
             own_session,
             users,
             slow: Arc::default(),
+            logs,
             usage: Arc::default(),
             began: Instant::now(),
         }
@@ -208,6 +218,10 @@ impl Services {
         })
     }
 
+    fn audit_log(&self) -> Option<&audit::LineBuffer> {
+        self.0.serving.get()?.logs.audit.as_deref()
+    }
+
     pub(crate) fn waiting_for(&self) -> Vec<String> {
         self.0.waiting_for.lock().expect("no holder of this lock panics").clone()
     }
@@ -287,7 +301,13 @@ impl ClusterService for Services {
         let user = Permit::user_of(&request);
         let result = self.of(&request).do_execute(request.into_inner(), &user).await;
         stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
-        answer(result)
+        let mut response = answer(result)?;
+        if self.audit_log().is_some() {
+            let v1::ClientResponse { result_cid, error_code, .. } = response.get_ref();
+            let details = CallDetails { subject: result_cid.clone(), error_code: error_code.clone() };
+            response.extensions_mut().insert(details);
+        }
+        Ok(response)
     }
 
     async fn execute_stream(
@@ -297,7 +317,7 @@ impl ClusterService for Services {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
             services
-                .do_execute_stream(request.into_inner(), permit.login.name())
+                .do_execute_stream(request, permit.login.name())
                 .map(|answers| services.while_permitted(permit, answers)),
         )
     }

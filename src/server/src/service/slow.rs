@@ -4,11 +4,7 @@ use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
 use kotoba_base::limits::SLOW_STATEMENTS_MAX;
 use kotoba_node::handle::calls::{Call, Ending};
-use kotoba_query::outline;
 use kotoba_runtime::clock;
-
-/// From how long on a statement is slow.
-pub(super) const SLOW: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
 pub(super) struct SlowStatement {
@@ -24,13 +20,10 @@ pub(super) struct SlowStatement {
 pub(super) struct SlowStatements(Mutex<VecDeque<SlowStatement>>);
 
 impl SlowStatements {
-    /// Keeps a statement that has just ended, if it was slow.
-    pub(super) fn note(&self, text: &str, call: Call, took: Duration, ending: Ending) {
-        if took < SLOW {
-            return;
-        }
+    /// Keeps a statement that has just ended.
+    pub(super) fn note(&self, outline: &str, call: Call, took: Duration, ending: Ending) {
         let statement =
-            SlowStatement { ended: clock::time_of_day(), took, call, ending, outline: outline(text) };
+            SlowStatement { ended: clock::time_of_day(), took, call, ending, outline: outline.to_owned() };
         let mut kept = self.0.lock().expect("no holder of this lock panics");
         kept.push_front(statement);
         kept.truncate(SLOW_STATEMENTS_MAX);

@@ -130,6 +130,10 @@ impl Services {
         }
         node.warnings.extend(serving.absence_warnings());
         node.warnings.extend(database_faults(serving));
+        let archive_error = serving.databases.archive_status().and_then(|archive| archive.error);
+        node.warnings.extend(archive_error.map(|error| {
+            format!("the archive is falling behind: {error}; next: check the store of --archive")
+        }));
         let leader = router.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {
             cluster_id: meta.cluster_id.to_string(),
@@ -145,9 +149,9 @@ impl Services {
     }
 
     /// Whether every group has a leader that answers a read, and a new cluster has raised its feature level.
-    pub(crate) async fn is_serving(&self) -> bool {
+    pub async fn is_serving(&self) -> bool {
         match self.serving() {
-            Ok(serving) => awaited(serving).await.is_empty(),
+            Ok(serving) => !serving.users.awaits_first() && awaited(serving).await.is_empty(),
             Err(_) => false,
         }
     }

@@ -8,7 +8,7 @@ use kotoba_query::IfExists;
 use kotoba_rpc::{types::Role, wire::errors};
 use tonic::{Request, Response, Status};
 
-use super::{Services, access::Permit, answer};
+use super::{Services, access::Permit, answer, audit::CallDetails};
 
 #[tonic::async_trait]
 impl UserService for Services {
@@ -31,6 +31,12 @@ impl UserService for Services {
     ) -> Result<Response<v1::ChangeUserResponse>, Status> {
         let login = Permit::of(&request).login;
         let v1::ChangeUserRequest { name, change } = request.into_inner();
+        let action = match change {
+            Some(Asked::AddWithPassword(_)) => "add",
+            Some(Asked::Remove(_)) => "remove",
+            _ => "set the password of",
+        };
+        let details = CallDetails { subject: format!("{action} {name}"), ..CallDetails::default() };
         let change = match change {
             Some(Asked::AddWithPassword(password)) => {
                 Change::Add { name, password, role: Some(Role::Admin), if_exists: IfExists::Fail }
@@ -44,6 +50,8 @@ impl UserService for Services {
             None => return answer(Err(errors::malformed("a change of a user is empty"))),
         };
         let changed = async { self.serving()?.transactions.change_users(&login, change).await }.await;
-        answer(changed.map(|()| v1::ChangeUserResponse {}))
+        let mut response = answer(changed.map(|()| v1::ChangeUserResponse {}))?;
+        response.extensions_mut().insert(details);
+        Ok(response)
     }
 }

@@ -16,12 +16,16 @@ use kotoba_node::{
     queue::Queue,
     writes::{Pipeline, Session, failed},
 };
-use kotoba_rpc::{error::ClusterError, wire::errors};
+use kotoba_rpc::{error::ClusterError, net::client_address, wire::errors};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
-use super::{Answers, Services, Serving, timing::Stopwatch};
+use super::{
+    Answers, Services, Serving,
+    audit::{Entry, OK},
+    timing::Stopwatch,
+};
 
 /// Answers that wait for the network, of one stream. When it does not take them the stream stops
 /// reading requests.
@@ -51,21 +55,41 @@ impl Services {
 
     pub(super) fn do_execute_stream(
         &self,
-        requests: Streaming<ClientRequest>,
+        request: Request<Streaming<ClientRequest>>,
         user: String,
     ) -> Result<Answers<ClientResponse>, ClusterError> {
         let serving = self.serving()?;
         let (router, queue) = (Arc::clone(&serving.router), serving.own_queue().cloned());
         // A node that stops takes nothing more, and does not wait for clients that have nothing to say.
         let work = serving.transactions.drain.admit()?;
-        let requests = requests.take_until(serving.transactions.drain.begun());
+        let (audit, database) = (serving.logs.audit.clone(), Arc::clone(&router.handle.database.name));
+        let (address, author) = (client_address(request.extensions()), user.clone());
+        let log = move |answer: &Result<ClientResponse, Status>| {
+            if let (Some(audit), Ok(ClientResponse { success, error_code, result_cid, .. })) =
+                (&audit, answer)
+            {
+                let outcome = if *success { OK } else { error_code };
+                audit.push(&Entry {
+                    event: "call",
+                    user: author.clone(),
+                    address,
+                    protocol: "grpc",
+                    database: &database,
+                    outcome,
+                    method: "ExecuteStream",
+                    subject: result_cid,
+                    ..Entry::default()
+                });
+            }
+        };
+        let requests = request.into_inner().take_until(serving.transactions.drain.begun());
         let shared = Arc::clone(&router.handle.shared);
         let pipeline = Pipeline::new(router).counted_as(Call::ExecuteStream);
         let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
         kotoba_runtime::spawn(
             run_stream(shared, pipeline, queue, user, requests, answers).map(|()| drop(work)),
         );
-        Ok(Box::pin(ReceiverStream::new(stream)))
+        Ok(Box::pin(ReceiverStream::new(stream).inspect(log)))
     }
 
     pub(super) async fn do_list_refused(

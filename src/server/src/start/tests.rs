@@ -39,6 +39,9 @@ fn alone_in(directory: &Path) -> NodeConfig {
         rebuild_after: kotoba_rpc::types::settings::Setting::Node(None),
         max_feature_level: FeatureLevel::CURRENT,
         bolt: None,
+        first_admin: None,
+        archive: None,
+        logs: super::Logs::default(),
         without_passwords: false,
     }
 }

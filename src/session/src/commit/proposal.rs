@@ -7,7 +7,7 @@ use kotoba_consensus::{placement::PartitionId, raft::PeerId};
 use kotoba_graph::{
     GraphError, RequestId,
     commit::Preamble,
-    transaction::{Entry, entry_bytes, parse_answer},
+    transaction::{Answer, Entry, entry_bytes, parse_answer},
 };
 use kotoba_isolation::memory::LARGE_ENCODED_BYTES;
 use kotoba_node::{
@@ -82,6 +82,19 @@ impl Proposer {
         changes: WriteScope,
         until: Instant,
     ) -> Result<Outcome, ClusterError> {
+        self.propose_answered(partition, bytes, changes, until)
+            .await?
+            .map_err(|error| refused(&error, partition))
+    }
+
+    /// The same, where a refusal by the entry's session is an answer too.
+    pub(crate) async fn propose_answered(
+        &self,
+        partition: PartitionId,
+        bytes: Bytes,
+        changes: WriteScope,
+        until: Instant,
+    ) -> Result<Answer, ClusterError> {
         let mut leaders = self.router.handle.shared.changes.subscribe();
         let began = Instant::now();
         for attempt in 0.. {
@@ -128,11 +141,9 @@ impl Proposer {
                     () = moved => None,
                 }
             });
-            match answer.await {
-                Ok(Some(Ok(outcome))) => return Ok(outcome),
-                Ok(Some(Err(error))) => return Err(refused(&error, partition)),
-                // A response may be lost with its connection.
-                Ok(None) | Err(_) => {}
+            // A response may be lost with its connection.
+            if let Ok(Some(answer)) = answer.await {
+                return Ok(answer);
             }
             if timeout(left(until), sleep(backoff::polling(began.elapsed()))).await.is_err() {
                 break;
@@ -146,12 +157,7 @@ impl Proposer {
         Err(ClusterError::new(ErrorCode::UnknownOutcome, what))
     }
 
-    async fn forward(
-        &self,
-        peer: PeerId,
-        partition: PartitionId,
-        entry: bytes::Bytes,
-    ) -> Option<kotoba_graph::transaction::Answer> {
+    async fn forward(&self, peer: PeerId, partition: PartitionId, entry: bytes::Bytes) -> Option<Answer> {
         let (to, mut answers) = mpsc::unbounded_channel();
         self.router.forward(peer, partition, entry, ForwardResponder { id: 0, to });
         let (_, answer) = answers.recv().await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use kotoba_consensus::placement::{
     MetaState, PartitionId,
-    database::{ControlState, CopySource, DatabaseCommand, DatabaseOptions, Directory, LayoutId},
+    database::{ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, Directory, LayoutId},
 };
 use kotoba_graph::copy::{Entries, Record};
 use kotoba_query::databases::Wait;
@@ -90,6 +90,16 @@ impl Databases {
             self.wait_for(id, Wait::Default).await.map_err(|failure| to_cluster_error(failure.into()))?;
             self.directory().is_open(id).then_some(()).ok_or_else(ended)
         })
+    }
+
+    /// Gives a loaded database the options of its source.
+    pub async fn configure(
+        &self,
+        layout: LayoutId,
+        options: DatabaseOptions,
+    ) -> Result<DatabaseId, ClusterError> {
+        let id = self.directory().owner(layout);
+        self.propose(DatabaseCommand::Configure(id, options)).await?.then_some(id).ok_or_else(ended)
     }
 
     async fn is_loading(&self, layout: LayoutId) -> Result<bool, ClusterError> {

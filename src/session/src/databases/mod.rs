@@ -25,7 +25,7 @@ mod supervisor;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, Weak},
 };
 
 use futures_util::future::{BoxFuture, join};
@@ -43,14 +43,16 @@ use tokio::task::JoinHandle;
 
 use crate::{
     NodeResources, StatementFiles, TransactionManager,
+    archive::ArchiveService,
     locks::resolver::coordinator_id,
     peer_requests,
-    projection::ProjectionMemory,
+    projection::{ProjectionMemory, WarmUp},
     random_bytes,
     statement::planning::PlanCache,
     supervision::{
         budget::Budget,
         registry::{Registry, watch_users},
+        statistics::StatementStatistics,
     },
 };
 
@@ -66,6 +68,9 @@ pub struct Databases {
     changing: tokio::sync::Mutex<()>,
     /// The jobs that this node has seen as the meta group's leader, with their tasks.
     jobs: Mutex<BTreeMap<DatabaseId, Option<JoinHandle<()>>>>,
+    pub(crate) archive: OnceLock<Arc<ArchiveService>>,
+    pub statistics: StatementStatistics,
+    pub warm_up: WarmUp,
 }
 
 impl Databases {
@@ -110,6 +115,9 @@ impl Databases {
                 default,
                 others: Mutex::default(),
                 jobs: Mutex::default(),
+                archive: OnceLock::new(),
+                statistics: StatementStatistics::default(),
+                warm_up: WarmUp::default(),
                 resources,
                 data_dir,
                 changing: tokio::sync::Mutex::default(),
@@ -121,6 +129,9 @@ impl Databases {
             watch_users(default()),
             supervisor::run(Arc::downgrade(&databases), shared.directory.subscribe()),
         ));
+        if let Some(directory) = &databases.data_dir {
+            databases.start_warm_up(&directory.path);
+        }
         Ok(databases)
     }
 
@@ -218,7 +229,7 @@ impl Databases {
         self.default.router.handle.shared.directory()
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<TransactionManager>>> {
+    pub(crate) fn others(&self) -> MutexGuard<'_, BTreeMap<LayoutId, Arc<TransactionManager>>> {
         self.others.lock().expect("no holder of this lock panics")
     }
 }

@@ -15,7 +15,7 @@ use crate::{TransactionManager, backoff, read::remote::RemoteRequest};
 
 impl TransactionManager {
     /// Reads a page at the nearest replica that answers.
-    pub(super) async fn read_page(
+    pub(crate) async fn read_page(
         &self,
         partition: PartitionId,
         request: &PageRequest,

@@ -73,6 +73,8 @@ struct Survey {
     nodes: usize,
     edges: usize,
     unknown: Vec<Value>,
+    /// The unknown ones that were named by their identities.
+    collected: Vec<Identity>,
 }
 
 /// The calls of a statement.
@@ -180,6 +182,11 @@ impl TransactionManager {
         if marks.is_empty() && self.retention()?.horizon() == Timestamp::ZERO {
             return Ok(());
         }
+        // The archive may still have those too.
+        let collected = erasure.calls.values().flat_map(|survey| &survey.collected);
+        for entities in Vec::from_iter(collected.copied()).chunks(bound!(NAMED_MAX)) {
+            self.with_erasure_logged(entities.to_vec(), Box::pin(async { Ok(()) })).await?;
+        }
         // The timestamp is issued after the entries were applied.
         self.home()
             .change_retention(|retention, now| {
@@ -201,7 +208,6 @@ impl TransactionManager {
         marking.await.map(|()| mark)
     }
 
-    /// A node goes after its edges, so that whoever retries after a failure still finds it.
     async fn erase_entities(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
@@ -211,6 +217,23 @@ impl TransactionManager {
         let mut reader = self.fresh_reader(activity).await?;
         let (nodes, edges) = reader.stored_entities(entities).await?;
         let edges = reader.incarnations(edges).await?.concat();
+        let logged = BTreeSet::from_iter(edges.iter().map(|edge| &edge.identity).chain(entities).copied());
+        self.with_erasure_logged(
+            Vec::from_iter(logged),
+            Box::pin(self.erase_stored(reader, nodes, edges, keeps_current)),
+        )
+        .await
+    }
+
+    /// A node goes after its edges, so that whoever retries after a failure still finds it.
+    async fn erase_stored(
+        self: &Arc<Self>,
+        mut reader: Transaction,
+        nodes: Vec<Found>,
+        edges: Vec<Found>,
+        keeps_current: bool,
+    ) -> Result<(), ClusterError> {
+        let activity = &Arc::clone(&reader.activity);
         if keeps_current {
             // An edge that has lost an endpoint has no current version to keep.
             let named = edges.iter().map(|edge| (edge.identity, edge.edge.as_ref().map(|ends| ends.source)));
@@ -319,6 +342,10 @@ impl Transaction {
         let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
         let mut row =
             vec![count(survey.nodes), count(survey.edges), Value::List(Arc::new(survey.unknown.clone()))];
+        if survey.unknown.len() > survey.collected.len() && manager.has_erasure_log() {
+            let description = "If its node was deleted and has expired, the archive may still have it: erase it by its element id.";
+            self.warn("History.Archived", "A key is unknown.", description.to_owned());
+        }
         erasure.calls.insert(request, survey);
         erasure.wait = erasure.wait.max(wait);
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
@@ -366,7 +393,8 @@ impl Transaction {
             survey.nodes += nodes.len();
         }
         survey.edges = edges.len();
-        survey.unknown.extend(named.difference(&survey.entities).copied().map(element_id));
+        survey.collected.extend(named.difference(&survey.entities));
+        survey.unknown.extend(survey.collected.iter().copied().map(element_id));
         Ok(survey)
     }
 

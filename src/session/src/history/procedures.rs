@@ -52,7 +52,7 @@ impl Transaction {
         after: Option<&[u8]>,
     ) -> Result<Page<Vec<Value>>, ClusterError> {
         let manager = Arc::clone(&self.manager);
-        if procedure != GraphProcedure::Settings {
+        if !matches!(procedure, GraphProcedure::Settings | GraphProcedure::Statements) {
             manager.await_history().await?;
         }
         let items = match procedure {
@@ -89,6 +89,7 @@ impl Transaction {
                 self.defer(change).await?;
                 retention_rows(&self.retention()?, &*manager.anchors().await)
             }
+            GraphProcedure::Statements => Box::pin(self.statement_rows()).await?,
             GraphProcedure::Settings => self.settings_rows().await?,
             GraphProcedure::SetSetting => {
                 self.set_setting(&arguments[0], &arguments[1]).await?;

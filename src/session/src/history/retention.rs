@@ -85,6 +85,12 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
                     .oldest_held(now.0, retention.period.unwrap_or(u64::MAX))
                     .map(Timestamp)
                     .filter(|_| !mutant!(M461));
+                let archived = manager
+                    .databases()?
+                    .archive
+                    .get()
+                    .and_then(|archive| archive.hold(manager.database().id));
+                let held = held.into_iter().chain(archived).min();
                 retention.advance_up_to(held, now, &manager.router.handle.database.anchors());
                 Ok(())
             });

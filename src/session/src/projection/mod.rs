@@ -7,6 +7,7 @@
 //! | `memory` | shares the budget among databases |
 //! | `policy` | decides whether the node keeps one |
 //! | `retained` | bounds the memory that old snapshots keep alive |
+//! | `warm_up` | rebuilds it after a restart |
 //!
 //! The store stays the truth. Whoever gets no projection reads the store, with the same results.
 
@@ -15,6 +16,7 @@ mod fence;
 mod memory;
 mod policy;
 mod retained;
+mod warm_up;
 
 use std::{
     collections::BTreeSet,
@@ -38,7 +40,7 @@ use tokio::{
 };
 
 use self::fence::StandingFence;
-pub(crate) use self::{fence::FenceCheck, memory::ProjectionMemory};
+pub(crate) use self::{fence::FenceCheck, memory::ProjectionMemory, warm_up::WarmUp};
 use super::{Transaction, TransactionManager, history::retention::ADVANCES_PER_PERIOD};
 use crate::{single_flight::SingleFlight, supervision::budget::Budget, timestamp::client::TimestampClient};
 
@@ -270,16 +272,19 @@ impl ProjectionService {
             return;
         }
         let until = Instant::now() + BACKPRESSURE;
-        let waiting = async {
-            let Ok(timestamp) = self.timestamps.allocate_timestamp(until).await else { return };
-            demand.send_if_modified(|demand| demand.raise(timestamp));
-            let is_over = |status: &Status| {
-                status.has_failed || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)
-            };
-            drop(status.subscribe().wait_for(is_over).await);
-        };
         // The commit has succeeded either way.
-        let _ = timeout(BACKPRESSURE, Box::pin(waiting)).await;
+        let _ = timeout(BACKPRESSURE, Box::pin(self.catch_up(until))).await;
+    }
+
+    /// Waits until the projection has reached a fresh timestamp, or cannot.
+    async fn catch_up(&self, until: Instant) {
+        let Self { status, demand, .. } = self;
+        let Ok(timestamp) = self.timestamps.allocate_timestamp(until).await else { return };
+        demand.send_if_modified(|demand| demand.raise(timestamp));
+        let is_over = |status: &Status| {
+            status.has_failed || status.snapshot.as_ref().is_none_or(|latest| latest.through >= timestamp)
+        };
+        drop(status.subscribe().wait_for(is_over).await);
     }
 }
 

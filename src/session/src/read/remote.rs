@@ -35,6 +35,10 @@ pub(crate) enum RemoteRequest {
     Page(PartitionId, PageRequest),
     /// Returns whether the node has the latest directory, from feature level 10.
     Directory,
+    /// This node warms up. Earlier versions refuse it and the next.
+    WarmingUp(PeerId),
+    /// Returns the node's statement statistics.
+    Statistics,
 }
 
 impl TransactionManager {
@@ -58,6 +62,11 @@ impl TransactionManager {
                 Ok(encoded(&self.read_own_page(partition, request).await.map_err(|error| error.what())))
             }
             RemoteRequest::Directory => Ok(encoded(&self.databases()?.catch_up().await.is_ok())),
+            RemoteRequest::WarmingUp(peer) => {
+                self.databases()?.warm_up.on_notice(peer);
+                Ok(Vec::new())
+            }
+            RemoteRequest::Statistics => Ok(encoded(&self.databases()?.statistics.list())),
             RemoteRequest::Control => {
                 Ok(encoded(&self.read_own_control().await.then(|| self.database().control().encode())))
             }

@@ -30,7 +30,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Session {
     transactions: Arc<TransactionManager>,
-    client: Arc<Client>,
+    pub client: Arc<Client>,
     is_in_transaction: bool,
     open: Open,
     /// Why the transaction was aborted while its client was silent.
@@ -121,8 +121,9 @@ impl Session {
         Box::pin(async move {
             let activity = self.transactions.activity(&self.client, terms.timeout, metadata);
             let work = self.transactions.drain.guard();
-            let (rows, freshness) = self.transactions.run_on(&activity, terms, text, parameters).await?;
+            let started = self.transactions.run_on(&activity, terms, text, parameters).await;
             self.database = activity.database();
+            let (rows, freshness) = started?;
             self.open.committed = matches!(rows, Rows::Buffered(_)).then_some(work);
             // A statement that has committed can no longer be aborted.
             self.open.activity = matches!(rows, Rows::Streaming(_)).then_some(activity);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `activity` | one client transaction's deadline, memory and termination |
 //! | `registry` | `SHOW TRANSACTIONS` and `TERMINATE TRANSACTIONS` |
+//! | `statistics` | `SHOW STATEMENTS` |
 //! | `drain` | waits for commits when the node stops |
 //! | `budget` | the node's memory limits |
 
@@ -11,3 +12,4 @@ pub mod activity;
 pub mod budget;
 pub mod drain;
 pub(crate) mod registry;
+pub(crate) mod statistics;

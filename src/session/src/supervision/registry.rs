@@ -274,7 +274,7 @@ impl TransactionManager {
         ids.into_iter().map(|id| id.and_then(outcome).unwrap_or_else(Termination::not_found)).collect()
     }
 
-    fn members(&self) -> Vec<(PeerId, String)> {
+    pub(super) fn members(&self) -> Vec<(PeerId, String)> {
         self.router.handle.meta().active().map(|(peer, member)| (peer, member.node.0.clone())).collect()
     }
 }

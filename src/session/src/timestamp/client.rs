@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -92,6 +92,8 @@ pub(crate) struct TimestampClient {
     readers: SingleFlight<Option<Timestamp>>,
     /// The last request to another node was quick, so waiting for the next one costs a reader little.
     is_near: AtomicBool,
+    /// A count of the requests to the local oracle, in all layouts.
+    pub(crate) requests: Arc<AtomicU64>,
 }
 
 impl TimestampClient {
@@ -114,6 +116,7 @@ impl TimestampClient {
             oracle,
             readers: SingleFlight::default(),
             is_near: AtomicBool::new(false),
+            requests: home.map(|home| Arc::clone(&home.requests)).unwrap_or_default(),
         }
     }
 
@@ -184,6 +187,7 @@ impl TimestampClient {
 
     /// Allocates a timestamp from the local oracle, if this node leads the meta group.
     async fn allocate_here(&self, requester: Requester, report: Option<TermReport>) -> Option<LeaderWindow> {
+        self.requests.fetch_add(1, Relaxed);
         let (answer, answered) = oneshot::channel();
         self.oracle.send(Waiter { requester, report, answer }).ok()?;
         let window = answered.await.ok()?;

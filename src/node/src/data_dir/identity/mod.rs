@@ -34,7 +34,7 @@ use kotoba_runtime::{
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-pub(crate) const FILE: &str = "identity.json";
+pub const FILE: &str = "identity.json";
 const TEMPORARY: &str = "identity.json.new";
 /// The log's directory: where it exists, the identity must.
 const LOG: &str = "wal";

@@ -20,11 +20,15 @@ use kotoba_rpc::{
 use tonic::{codegen::http, service::Routes};
 use tower::{Service, ServiceExt as _, layer::layer_fn};
 
-use super::{Permit, methods::Requirement};
+use super::{Permit, call_record::CallRecord, methods::Requirement};
 use crate::service::{Services, databases};
 
 /// A node that starts knows no users, and tells only what it waits for.
 const STATUS: &str = "/kotoba.cluster.v1.ClusterService/Status";
+
+/// The extension of a call that a known member makes.
+#[derive(Clone)]
+struct FromMember;
 
 impl Services {
     /// Puts the gate before all routes.
@@ -60,13 +64,20 @@ impl Services {
             Requirement::Public | Requirement::Peer => return Ok(Permit::default()),
             Requirement::User(_) if path == STATUS && self.serving().is_err() => return Ok(Permit::default()),
             Requirement::Join => {
-                return Ok(Permit { login: self.authenticate(call, caller).await?, needed: None });
+                let login = self.authenticate(call, caller).await?;
+                call.extensions.insert(login.clone());
+                return Ok(Permit { login, needed: None });
             }
             Requirement::User(needed) => needed,
             Requirement::Member => Some(Role::Admin),
         };
         let claims_membership = matches!(caller, Some(Caller::Member(_)));
         let (login, users) = (self.authenticate(call, caller).await?, &self.serving()?.users);
+        if claims_membership && !login.is_anonymous() {
+            call.extensions.insert(FromMember);
+        } else {
+            call.extensions.insert(login.clone());
+        }
         if claims_membership && login.is_anonymous() && users.exist() {
             // It may have joined just now.
             let what = format!("node {} does not know the calling node as a member", self.node_id());
@@ -81,9 +92,9 @@ impl Services {
             }
             None => self.unpaused().await?,
         };
+        call.extensions.insert(services.clone());
         let users = &services.serving()?.users;
         users.authorize(&login, needed, path.rsplit('/').next().unwrap_or(path))?;
-        call.extensions.insert(services);
         Ok(Permit { login, needed })
     }
 
@@ -137,16 +148,27 @@ where
         let is_named = request.headers().contains_key(AUTHORIZATION)
             || request.headers().contains_key(database::HEADER)
             || is_certified_client(request.extensions());
-        if !is_named && self.services.is_open_to_all() {
+        let is_audited = CallRecord::is_wanted(&self.services, request.uri().path());
+        if !is_named && !is_audited && self.services.is_open_to_all() {
             return Either::Left(self.inner.call(request));
         }
         let (Self { services, inner }, (mut call, body)) = (self.clone(), request.into_parts());
         Either::Right(Box::pin(async move {
-            match services.admit(&mut call).await {
-                Ok(permit) => call.extensions.insert(permit),
-                Err(error) => return Ok(errors::status(&error).into_http()),
+            let admitted = services.admit(&mut call).await;
+            // A member's call follows from a client's, which was logged where it arrived.
+            let is_member = admitted.is_ok() && call.extensions.get::<FromMember>().is_some();
+            let record = (is_audited && !is_member).then(|| CallRecord::of(&services, &call));
+            let mut response = match admitted {
+                Ok(permit) => {
+                    call.extensions.insert(permit);
+                    inner.oneshot(http::Request::from_parts(call, body)).await?
+                }
+                Err(error) => errors::status(&error).into_http(),
             };
-            inner.oneshot(http::Request::from_parts(call, body)).await
+            if let Some(record) = record {
+                record.end(&mut response);
+            }
+            Ok(response)
         }))
     }
 }

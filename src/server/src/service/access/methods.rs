@@ -41,9 +41,8 @@ fn classify(path: &str) -> Option<Requirement> {
             | "Status",
         )
         | ("HistoryService", "Changes" | "GetHistory" | "GetAnchors") => User(Some(Reader)),
-        ("ClusterService", "ExecuteOperation" | "ExecuteStream" | "ListRefused" | "SettleRefused") => {
-            User(Some(Editor))
-        }
+        ("ClusterService", "ExecuteOperation" | "ExecuteStream" | "ListRefused" | "SettleRefused")
+        | ("CopyService", "ImportBatch") => User(Some(Editor)),
         (
             "ClusterService",
             "LeaveCluster" | "AssignDuty" | "RepairReplica" | "StartVerify" | "VerifyDigest" | "VerifyScan"

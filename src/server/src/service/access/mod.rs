@@ -3,6 +3,7 @@
 //! A call is a *peer's* unless its certificate is a client's or it lacks the cluster secret. A peer names itself as a member by its
 //! data directory's id, which is no secret: so without mutual TLS or a cluster secret anybody can pose as a member.
 
+mod call_record;
 mod gate;
 mod methods;
 
@@ -23,7 +24,7 @@ use kotoba_rpc::{
 use tokio::time::timeout;
 use tonic::{Request, Status, codegen::http::Extensions};
 
-use super::{Answers, Services, Serving};
+use super::{Answers, Services, Serving, audit::Entry};
 
 /// How long a node tries to fetch the latest users, before it goes by those it knows.
 const CATCH_UP: Duration = Duration::from_millis(500);
@@ -85,7 +86,21 @@ impl Serving {
         credentials: Option<Credentials>,
         address: Option<SocketAddr>,
     ) -> Result<Login, ClusterError> {
-        self.users.authenticate(credentials, address, self.catch_up()).await
+        let name =
+            self.logs.audit.as_ref().and(credentials.as_ref()).map(|credentials| credentials.user.clone());
+        let login = self.users.authenticate(credentials, address, self.catch_up()).await;
+        if let (Err(error), Some(audit), Some(name)) = (&login, &self.logs.audit, name) {
+            // An unknown name may be a password in the wrong field.
+            let user = if self.users.accounts()?.get(&name).is_some() { name } else { String::new() };
+            audit.push(&Entry {
+                event: "logon",
+                user,
+                address,
+                outcome: &error.code().to_string(),
+                ..Entry::default()
+            });
+        }
+        login
     }
 
     async fn catch_up(&self) {

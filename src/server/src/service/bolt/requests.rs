@@ -9,10 +9,7 @@ use kotoba_bolt::{
 };
 use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_isolation::errors::failure;
-use kotoba_node::{
-    handle::calls::{Call, Ending},
-    users::Login,
-};
+use kotoba_node::{handle::calls::Call, users::Login};
 use kotoba_query::{Error, Failure, Map, Summary, Value};
 use kotoba_rpc::{
     net::{credentials, database::DatabaseRef},
@@ -32,7 +29,9 @@ use super::{
 };
 use crate::service::{
     Serving,
-    timing::{StatementClock, Stopwatch},
+    audit::{Entry, OK},
+    recorder::StatementRecorder,
+    timing::Stopwatch,
 };
 
 const UNAUTHORIZED: &str = "Neo.ClientError.Security.Unauthorized";
@@ -84,8 +83,7 @@ pub(super) struct Requests {
     notification_filter: NotificationFilter,
     /// When the latest result became available.
     opened: Instant,
-    /// From the first request on.
-    clock: Option<StatementClock>,
+    recorder: StatementRecorder,
 }
 
 impl Requests {
@@ -95,14 +93,15 @@ impl Requests {
             defers_uniqueness: guest.defers_uniqueness,
             ..Client::new(Protocol::Bolt, login, guest.address)
         };
+        let session = Session::new(Arc::clone(&serving.transactions), client);
         Self {
             guest,
-            session: Session::new(Arc::clone(&serving.transactions), client),
+            recorder: StatementRecorder::new(serving, Call::BoltRun, &session),
+            session,
             is_in_system: false,
             cluster_id: serving.transactions.cluster_id(),
             notification_filter: NotificationFilter::default(),
             opened: Instant::now(),
-            clock: None,
         }
     }
 
@@ -113,18 +112,41 @@ impl Requests {
         url: &Map,
         request: Request,
     ) -> Result<Done, Error> {
+        match &request {
+            Request::Run(run) => self.recorder.begin(&run.statement, &run.parameters),
+            Request::Pull(_) | Request::Discard(_) => self.recorder.resume(),
+            Request::Begin(_) => self.recorder.begin_boundary("begin"),
+            Request::Commit => self.recorder.begin_boundary("commit"),
+            Request::Rollback => self.recorder.begin_boundary("rollback"),
+            _ => self.recorder.end(&Ok(())),
+        }
+        let done = self.carry_out(login, routing, url, request).await;
+        match done {
+            Ok(Done::Open { .. } | Done::Rows(_, Rest::Wanted(_) | Rest::Waits)) => self.recorder.pause(),
+            _ => self.recorder.end(&done),
+        }
+        done
+    }
+
+    async fn carry_out(
+        &mut self,
+        login: &Login,
+        routing: Routing,
+        url: &Map,
+        request: Request,
+    ) -> Result<Done, Error> {
         let guest = Arc::clone(&self.guest);
         let serving = guest.services.serving().map_err(failure)?;
-        // An error drops it while it runs, which counts the statement as failed.
-        let mut clock = self.clock.take().unwrap_or_else(|| StatementClock::new(serving, Call::BoltRun));
-        match &request {
-            Request::Run(run) => clock.begin(&run.statement),
-            Request::Pull(_) | Request::Discard(_) => clock.resume(),
-            _ => clock.end(Ending::Done),
-        }
         let done = match request {
             Request::LogOn(credentials) => {
-                Done::LoggedOn(Box::pin(log_on(&guest, serving, credentials)).await?)
+                let login = Box::pin(log_on(&guest, serving, credentials)).await?;
+                if let Some(audit) = &serving.logs.audit {
+                    audit.push(&Entry {
+                        user: login.name(),
+                        ..Entry::of("logon", &self.session.client, "", OK)
+                    });
+                }
+                Done::LoggedOn(login)
             }
             // Drivers log on anew after this code.
             _ if !serving.users.allows(login, None) => {
@@ -166,11 +188,6 @@ impl Requests {
                 Done::Nothing
             }
         };
-        match done {
-            Done::Rows(_, Rest::None { .. }) => clock.end(Ending::Done),
-            _ => clock.pause(),
-        }
-        self.clock = Some(clock);
         Ok(done)
     }
 
@@ -185,12 +202,14 @@ impl Requests {
         let Run { result, statement, parameters, auto_commit } = run;
         let began = Instant::now();
         let columns = match auto_commit {
-            None => self.session.run(result.0, &statement, parameters).await?,
+            None => self.session.run(result.0, &statement, parameters).await,
             Some(options) => {
                 let terms = self.terms(serving, login, routing, url, &options).await?;
-                self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await?
+                self.session.run_alone(terms, options.metadata, result.0, &statement, parameters).await
             }
         };
+        self.recorder.follow(&self.session);
+        let columns = columns?;
         self.opened = Instant::now();
         Ok(Done::Open {
             columns,
@@ -239,6 +258,8 @@ impl Requests {
         url: &Map,
         options: &TransactionOptions,
     ) -> Result<BeginOptions, Error> {
+        self.recorder
+            .select(options.database.as_deref().filter(|name| !name.is_empty()).unwrap_or(DEFAULT_NAME));
         refuse_impersonation(options.impersonated_user.as_deref())?;
         let manager = open(serving, options.database.as_deref(), login).await?;
         self.session.select(&manager);

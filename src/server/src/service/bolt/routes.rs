@@ -99,12 +99,20 @@ pub(super) fn table(
     if !database.handle.layout.id.is_genesis() {
         roles.narrow_to(database);
     }
-    let Roles { routers, readers, writers } = roles;
+    let Roles { routers, mut readers, mut writers } = roles;
+    // Drivers send every statement to a writer unless it is marked as a read.
+    let is_warm = |server: &Server| !serving.is_warming_up(server.peer);
+    if !prefer(&mut readers, is_warm) && routers.iter().copied().any(is_warm) {
+        readers = routers.iter().copied().filter(|server| is_warm(server)).collect();
+    }
+    prefer(&mut writers, is_warm);
     let voters_and_learners =
         serving.router.routing.meta().active().filter(|(peer, _)| !peer.is_tie_breaker()).count();
     let lifetime = match routing {
         Routing::TableOnly => SHORT_LIFETIME,
-        _ if choose(&servers, sickness).len() < voters_and_learners => PARTIAL_LIFETIME,
+        _ if choose(&servers, sickness).len() < voters_and_learners || !servers.iter().all(is_warm) => {
+            PARTIAL_LIFETIME
+        }
         _ => LIFETIME,
     };
     let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {

@@ -7,7 +7,7 @@ use kotoba_rpc::types::{HealthProblem, Role};
 use serde_json::{Value as Json, json};
 
 use super::{Http, Refusal, guard::Viewer};
-use crate::service::slow::{SLOW, SlowStatement};
+use crate::service::slow::SlowStatement;
 
 impl Http {
     pub(super) async fn overview(&self, request: &Parts) -> Result<Json, Refusal> {
@@ -31,7 +31,7 @@ impl Http {
             "nodes": status.nodes.iter().map(node).collect::<Json>(),
             "closed": closed,
             "shows_slow": shows_slow,
-            "slow_ms": SLOW.as_millis(),
+            "slow_ms": serving.logs.slow_threshold.as_millis(),
             "slow": slow.iter().map(statement).collect::<Json>(),
         }))
     }

@@ -7,7 +7,7 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use kotoba_base::limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX};
-use kotoba_node::handle::calls::{Call, Ending};
+use kotoba_node::handle::calls::Call;
 use kotoba_query::{Description, Error, Failure, Kind, Map, Value};
 use kotoba_rpc::{net, wire::json::from_json};
 use kotoba_session::{
@@ -23,7 +23,7 @@ use super::{
     guard::{Viewer, forbidden},
     sheet::Sheet,
 };
-use crate::service::{timing::StatementClock, transact};
+use crate::service::{recorder::StatementRecorder, transact};
 
 /// Rows that are read at a time.
 const ROWS: usize = 128;
@@ -58,10 +58,9 @@ impl Http {
             .map(|text| serving.transactions.point_in_time(&Value::String(text.into())));
         let as_of =
             as_of.transpose().map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, error.what()))?;
-        let mut clock = StatementClock::new(serving, Call::PageRun);
-        clock.begin(&question.statement);
         let client = Client::new(Protocol::Http, login, net::client_address(&request.extensions));
-        let session = Session::new(Arc::clone(&serving.transactions), client);
+        let mut session = Session::new(Arc::clone(&serving.transactions), client);
+        let mut recorder = StatementRecorder::new(serving, Call::PageRun, &session);
         let limit = serving
             .transactions
             .default_timeout()
@@ -72,9 +71,14 @@ impl Http {
             as_of,
             ..BeginOptions::default()
         };
+        let running = async move {
+            let result = run(&mut session, &mut recorder, question, terms).await;
+            recorder.follow(&session);
+            recorder.end(&result);
+            result
+        };
         // Where the browser leaves, this is dropped, and the statement ends wherever it is.
-        let result = serving.transactions.job(Box::pin(run(session, question, terms))).await?;
-        clock.end(Ending::done_if(result.is_ok()));
+        let result = serving.transactions.job(Box::pin(running)).await?;
         result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, limit)))
     }
 }
@@ -91,9 +95,15 @@ async fn read(body: Body) -> Result<Question, Refusal> {
     })
 }
 
-async fn run(mut session: Session, question: Question, terms: BeginOptions) -> Result<Json, Error> {
+async fn run(
+    session: &mut Session,
+    recorder: &mut StatementRecorder,
+    question: Question,
+    terms: BeginOptions,
+) -> Result<Json, Error> {
     let (began, mut sheet) = (Instant::now(), Sheet::default());
-    let parameters = parameters(&mut session, question.parameters.trim(), terms).await?;
+    let parameters = parameters(session, recorder, question.parameters.trim(), terms).await?;
+    recorder.begin(&question.statement, &parameters);
     let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, parameters).await?;
     let (summary, is_cut) = loop {
         let (batch, end) = session.next(RESULT, ROWS).await?;
@@ -126,12 +136,18 @@ async fn run(mut session: Session, question: Question, terms: BeginOptions) -> R
 }
 
 /// Reads JSON, or evaluates Cypher without writing.
-async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> Result<Map, Error> {
+async fn parameters(
+    session: &mut Session,
+    recorder: &mut StatementRecorder,
+    text: &str,
+    terms: BeginOptions,
+) -> Result<Map, Error> {
     let value = match serde_json::from_str(if text.is_empty() { "{}" } else { text }) {
         Ok(json) => Some(from_json(json)),
         Err(_) => {
             let (terms, statement) =
                 (BeginOptions { only_reads: true, ..terms }, format!("RETURN\n{text}\nAS parameters"));
+            recorder.begin(&statement, &Map::new());
             let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
             let place =
                 |error: Error| Error { message: format!("In the parameters: {}", error.message), ..error };
@@ -140,6 +156,7 @@ async fn parameters(session: &mut Session, text: &str, terms: BeginOptions) -> R
             if end.is_none() {
                 session.close(RESULT).await?;
             }
+            recorder.pause();
             batch.rows.first().and_then(|row| row.first().cloned())
         }
     };

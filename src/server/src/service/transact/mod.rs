@@ -10,10 +10,7 @@ use kotoba_base::limits::ANSWER_BYTES_MAX;
 use kotoba_consensus::placement::database::LayoutId;
 use kotoba_db_cluster_proto::v1::{self, transact_request::What as Asked, transact_response::What as Answer};
 use kotoba_isolation::{errors::failure, memory::LARGE_ENCODED_BYTES};
-use kotoba_node::handle::{
-    Shared,
-    calls::{Call, Ending},
-};
+use kotoba_node::handle::{Shared, calls::Call};
 use kotoba_query::{Description, Error, Failure, Map, Share, Summary, Value};
 use kotoba_rpc::{
     error::ClusterError,
@@ -39,10 +36,7 @@ use tonic::{Request, Status, Streaming};
 
 pub(super) use self::route::TransactionRoutes;
 use super::{
-    Answers, Services,
-    access::Permit,
-    fairness::taking_turns,
-    timing::{StatementClock, Stopwatch},
+    Answers, Services, access::Permit, fairness::taking_turns, recorder::StatementRecorder, timing::Stopwatch,
 };
 
 /// Answers that wait for the network, of one stream. When it does not take them no more rows are read.
@@ -76,11 +70,12 @@ impl Services {
         let commands = serving.router.handle.commands.clone();
         let requests = Box::pin(request.into_inner().take_until(async move { commands.closed().await }));
         let (answers, mut waiting) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let session = Session::new(Arc::clone(&serving.transactions), client);
         let dialogue = Box::new(Dialogue {
             shared: Arc::clone(&serving.router.handle.shared),
-            clock: StatementClock::new(serving, Call::TransactRun),
+            recorder: StatementRecorder::new(serving, Call::TransactRun, &session),
             transactions: Arc::clone(&serving.transactions),
-            session: Session::new(Arc::clone(&serving.transactions), client),
+            session,
             options,
             wants_notifications,
             answers,
@@ -102,7 +97,7 @@ impl Services {
 /// One client's statements, one after the other.
 struct Dialogue {
     shared: Arc<Shared>,
-    clock: StatementClock,
+    recorder: StatementRecorder,
     transactions: Arc<TransactionManager>,
     session: Session,
     /// Its bookmark includes the statements so far.
@@ -161,7 +156,8 @@ impl Dialogue {
             Ok(command) => self.answer(command).await,
             Err(failure) => Err(failure.into()),
         };
-        self.clock.end(Ending::done_if(answered.is_ok()));
+        self.recorder.follow(&self.session);
+        self.recorder.end(&answered);
         let last = match answered {
             Ok(summary) => Answer::Summary(self.with_freshness(summary)),
             Err(error) => {
@@ -188,14 +184,19 @@ impl Dialogue {
     async fn answer(&mut self, command: Command) -> Result<v1::Summary, Error> {
         match command {
             Command::Begin => {
+                self.recorder.begin_boundary("begin");
                 let only_reads = self.options.level != ReadLevel::Strong;
                 self.session.begin(BeginOptions { only_reads, ..self.options.into() }, Map::new()).await?;
             }
             Command::Commit => {
+                self.recorder.begin_boundary("commit");
                 Stopwatch::start(&self.shared, Call::TransactCommit)
                     .stop_with(self.session.commit().await)?;
             }
-            Command::RollBack => self.session.roll_back(),
+            Command::RollBack => {
+                self.recorder.begin_boundary("rollback");
+                self.session.roll_back();
+            }
             Command::Run(text, parameters) => return self.statement(&text, parameters).await,
         }
         Ok(v1::Summary::default())
@@ -204,17 +205,18 @@ impl Dialogue {
     async fn statement(&mut self, text: &str, parameters: Map) -> Result<v1::Summary, Error> {
         /// There is one at a time.
         const RESULT: u64 = 0;
-        self.clock.begin(text);
+        self.recorder.begin(text, &parameters);
         let columns = if self.session.is_in_transaction() {
             self.session.run(RESULT, text, parameters).await?
         } else {
             self.session.run_alone(self.options.into(), Map::new(), RESULT, text, parameters).await?
         };
+        self.recorder.follow(&self.session);
         let names = columns.iter().map(ToString::to_string).collect();
         self.send(encode(Answer::Columns(v1::Columns { names })), None).await;
         loop {
             let (Batch { rows, is_large, memory, .. }, end) = self.session.next(RESULT, ROWS_MAX).await?;
-            self.clock.pause();
+            self.recorder.pause();
             for message in
                 self.transactions.step(is_large, move || encode_rows(&rows)).await.map_err(failure)?
             {
@@ -227,7 +229,7 @@ impl Dialogue {
                 }
                 return Ok(summary);
             }
-            self.clock.resume();
+            self.recorder.resume();
         }
     }
 

@@ -90,7 +90,6 @@ async fn take(worker: &Worker, directory: &Path) -> Result<(), Failure> {
 
 /// Restores a backup on the worker's machine. Without one, the healed cluster must give it.
 pub(super) async fn check(worker: Worker, taken: Option<PathBuf>, models: Vec<(u8, Model)>) -> Verdict {
-    let failed = |error: Failure| Violation::new(Check::Liveness, format!("backup and restore: {error}"));
     let directory = taken.clone().unwrap_or_else(|| "/backup".into());
     if taken.is_none() {
         take(&worker, &directory).await.map_err(failed)?;
@@ -101,38 +100,63 @@ pub(super) async fn check(worker: Worker, taken: Option<PathBuf>, models: Vec<(u
     // Half of the restores go back to a tenant's snapshot.
     let timestamp =
         earlier.get(worker.below(2 * earlier.len().max(1) as u64) as usize).map_or(own, |it| *it.0);
-    let address = SocketAddr::new(cluster::client_ip(worker.number), cluster::PORT);
-    let mut node = match restore(&worker, &directory, manifest, timestamp, address).await {
+    let to = Timestamp(timestamp.cast_unsigned());
+    let manifest = if timestamp == own {
+        manifest
+    } else {
+        manifest.rewound(to).map_err(|error| failed(error.into()))?.0
+    };
+    let node = match restore(&worker, &directory, &manifest).await {
         Err(error) if error.code() == ErrorCode::Expired && worker.has(Feature::Retention) => return Ok(()),
         outcome => outcome.map_err(|error| failed(error.into()))?,
     };
+    compare(&worker, node, &models, timestamp, own).await?;
+    worker.journal().count("backups-restored");
+    Ok(())
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn failed(error: Failure) -> Violation {
+    Violation::new(Check::Liveness, format!("backup and restore: {error}"))
+}
+
+fn address_of(worker: &Worker) -> SocketAddr {
+    SocketAddr::new(cluster::client_ip(worker.number), cluster::PORT)
+}
+
+/// A restored node must have each subgraph of `timestamp`, without what was erased up to `own`.
+pub(super) async fn compare(
+    worker: &Worker,
+    mut node: KotobaCluster,
+    models: &[(u8, Model)],
+    timestamp: i64,
+    own: i64,
+) -> Verdict {
     let options =
         ClientOptions { client_id: Some("restored".to_owned()), ..clients::options(&worker.profile) };
-    let client = Client::connect(vec![address.to_string()], options).await.expect("the address is good");
+    let client =
+        Client::connect(vec![address_of(worker).to_string()], options).await.expect("the address is good");
     verdict::serves(&client).await.map_err(|failure| failed(failure.message.into()))?;
     // The first statement waits for the leaders.
     let written = within(WAIT_TIMEOUT, client.cypher("CREATE (:Restored)", &Map::default())).await;
     written.map_err(|error| failed(error.into()))?;
-    for (owner, model) in &models {
+    for (owner, model) in models {
         let reading = within(WAIT_TIMEOUT, Snapshot::read(&client, *owner, worker.has(Feature::Searches)));
         let snapshot = reading.await.map_err(|error| failed(error.into()))?;
         snapshot.check()?;
         let differs = |what| Violation::new(Check::Invariant, format!("restored from {own}: {what}"));
         model.check_past(&snapshot.items, timestamp, own).map_err(differs)?;
     }
-    worker.journal().count("backups-restored");
+
     node.stop().await.map_err(|error| failed(error.into()))
 }
 
-async fn restore(
+pub(super) async fn restore(
     worker: &Worker,
     directory: &Path,
-    manifest: Manifest,
-    timestamp: i64,
-    address: SocketAddr,
+    manifest: &Manifest,
 ) -> Result<KotobaCluster, ClusterError> {
-    let (to, id) = (Timestamp(timestamp.cast_unsigned()), NodeId("restored".to_owned()));
-    let manifest = if manifest.timestamp() == Some(to) { manifest } else { manifest.rewound(to)?.0 };
+    let (address, id) = (address_of(worker), NodeId("restored".to_owned()));
     let mut tuning = cluster::tuning(&worker.profile, 0, None);
     tuning.network.request_timeout = Tuning::default().network.request_timeout;
     let first = FirstNode {
@@ -143,7 +167,7 @@ async fn restore(
         tuning: &tuning,
         max_feature_level: FeatureLevel::CURRENT,
     };
-    Backup::check(directory, &manifest, &|| ())?.restore_into(first, || Ok(cluster::open_store()?))?;
+    Backup::check(directory, manifest, &|| ())?.restore_into(first, || Ok(cluster::open_store()?))?;
     let config = ClusterConfig { partition_count: manifest.partitions.len(), ..ClusterConfig::default() };
     let mut builder = KotobaCluster::builder(id).config(config).tuning(tuning).data_dir(cluster::DATA);
     if worker.profile.tls {

@@ -4,7 +4,9 @@
 //! After each request a tenant compares its subgraph with its [`model`], so it sees any effect that it has not asked for. If a request's
 //! outcome is unknown, it raises its *epoch*, a fencing token which each of its statements reads: the request cannot take effect later.
 
+mod archive;
 mod backups;
+mod imports;
 mod model;
 mod operations;
 mod reads;
@@ -22,7 +24,10 @@ use self::{
     reads::Snapshot,
 };
 use super::{
-    super::{clients::now, cluster::Cluster, load::Load, overseer::Overseer, swarm::Feature},
+    super::{
+        clients::now, cluster::Cluster, load::Load, object_store::ObjectStore, overseer::Overseer,
+        swarm::Feature,
+    },
     convert::{Rows, positional, string, text},
     journal::Phase,
     worker::{WAIT_TIMEOUT, Worker, within},
@@ -59,6 +64,7 @@ pub(super) struct Tenants {
     tasks: Vec<(NodeHandle, JoinHandle<Tenant>)>,
     /// The first tenant's machine takes the backups.
     backups: Option<JoinHandle<Option<PathBuf>>>,
+    archive: Option<JoinHandle<Arc<ObjectStore>>>,
 }
 
 impl Tenants {
@@ -74,6 +80,7 @@ impl Tenants {
         let takes_backups = worker.has(Feature::Backups);
         Ok(Self {
             tasks,
+            archive: worker.has(Feature::Archive).then(|| machine.spawn(archive::disturb(worker.clone()))),
             backups: takes_backups.then(|| machine.spawn(backups::take_among_faults(worker.clone()))),
         })
     }
@@ -100,6 +107,13 @@ impl Tenants {
             let taken = backups.await.expect("nobody kills a client");
             overseer.ignore(machine.id());
             machine.spawn(backups::check(worker, taken, models)).await.expect("nobody kills a client")?;
+        } else if let Some(archive) = self.archive {
+            let among_faults = archive.await.expect("nobody kills a client");
+            overseer.ignore(machine.id());
+            machine
+                .spawn(archive::check(worker, among_faults, models))
+                .await
+                .expect("nobody kills a client")?;
         }
         Ok(erased)
     }

@@ -48,7 +48,7 @@ pub(super) fn secret(node: Id) -> i64 {
     7_000_000_000 + node
 }
 
-fn words(number: i64) -> String {
+pub(super) fn words(number: i64) -> String {
     graph::words(number).join(" ")
 }
 
@@ -62,6 +62,7 @@ impl Tenant {
         match kind {
             _ if self.nodes().count() < NODES_MIN => self.create(id).await,
             _ if is_admin && self.one_in(4) => self.administer().await,
+            0 | 7 if self.worker.has(Feature::Imports) => self.import(id).await,
             0 => self.create(id).await,
             1 => self.link(id, [(); 2].map(|()| self.element(self.nodes()).id)).await,
             2 => self.update(id).await,
@@ -75,17 +76,17 @@ impl Tenant {
         }
     }
 
-    fn nodes(&self) -> impl Iterator<Item = Id> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = Id> {
         self.model.items.iter().filter(|(_, item)| item.ends.is_none()).map(|(id, _)| *id)
     }
 
-    fn element(&self, ids: impl Iterator<Item = Id>) -> Element {
+    pub(super) fn element(&self, ids: impl Iterator<Item = Id>) -> Element {
         let id = self.any(ids).expect("a tenant has nodes");
         Element { id, cid: self.element_ids[&id].clone() }
     }
 
     /// The items with some more.
-    fn with<const N: usize>(&self, items: [(Id, Option<[Id; 2]>); N], number: i64) -> Items {
+    pub(super) fn with<const N: usize>(&self, items: [(Id, Option<[Id; 2]>); N], number: i64) -> Items {
         let new = items.map(|(id, ends)| (id, Item { ends, text: words(number) }));
         self.model.items.clone().into_iter().chain(new).collect()
     }
@@ -159,7 +160,7 @@ impl Tenant {
         self.send(SingleWrite::CreateNode(node), self.with([(id, None)], id)).await
     }
 
-    async fn delete_singly(&mut self, id: Id) -> Verdict {
+    pub(super) async fn delete_singly(&mut self, id: Id) -> Verdict {
         let node = self.element([id].into_iter());
         self.send(SingleWrite::DeleteNode(node), without(&self.model.items, id)).await
     }

@@ -1,4 +1,4 @@
-// Running statements, which can be terminated, and slow ones.
+// Running statements, which can be terminated, and costly and slow ones.
 
 import { ask, read } from "./api.js";
 import { badge, button, byId, fill, html, table, time } from "./dom.js";
@@ -6,6 +6,22 @@ import { badge, button, byId, fill, html, table, time } from "./dom.js";
 const RUNNING = `SHOW TRANSACTIONS YIELD transactionId, elapsedTime, node, username, protocol, status, currentQuery
   WHERE NOT coalesce(currentQuery, '') STARTS WITH 'SHOW TRANSACTIONS YIELD transactionId, elapsedTime'
   RETURN transactionId, elapsedTime.seconds AS seconds, node, username, protocol, status, left(currentQuery, 500) ORDER BY seconds DESC`;
+
+// Without this page's own statements.
+const COSTLY = `SHOW STATEMENTS YIELD * WHERE NOT statement STARTS WITH 'SHOW '
+  RETURN toInteger(totalMillis), calls, round(meanMillis, 2), round(maxMillis, 2), failures, database, statement ORDER BY totalMillis DESC LIMIT 20`;
+
+export async function showCostly(signal) {
+  if (byId("costly-card").hidden) return;
+  const row = (values) => [...values.slice(0, -1), html("code", {}, values.at(-1))];
+  try {
+    const rows = (await read(COSTLY, {}, { signal })).json.map((values) => row(JSON.parse(values)));
+    const head = ["Total ms", "Calls", "Mean ms", "Longest ms", "Failures", "Database", "Statement"];
+    fill("costly", rows.length ? table(head, rows) : html("span", { class: "quiet" }, "None."));
+  } catch (error) {
+    fill("costly", html("p", { class: "problem" }, error.message));
+  }
+}
 
 export function showSlow({ slow, slow_ms: threshold }) {
   fill("slow-note", `on this node, from ${threshold} ms, without their values`);

@@ -1,6 +1,6 @@
 // Keeps the page up to date, and asks for a password when the node wants one.
 
-import { showRunning, showSlow } from "./activity.js";
+import { showCostly, showRunning, showSlow } from "./activity.js";
 import { ask, isLoggedOn, logOff, logOn, useDatabase } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { closeConsole, openConsole } from "./console.js";
@@ -44,6 +44,7 @@ function show(overview) {
   byId("pages").hidden = Boolean(closed);
   showPage();
   if (serving && !closed) openConsole();
+  byId("costly-card").hidden = !overview.shows_slow;
   byId("slow-card").hidden = !overview.shows_slow;
   byId("cluster-page").classList.remove("stale");
   byId("log-off").hidden = !isLoggedOn();
@@ -75,6 +76,7 @@ async function askForPassword() {
   logOff();
   closeConsole();
   fill("slow");
+  fill("costly");
   fill("running");
   showState("not logged on", "warn", []);
   byId("board").hidden = byId("database").hidden = byId("log-off").hidden = byId("pages").hidden = true;
@@ -89,7 +91,7 @@ async function follow() {
   for (;;) {
     try {
       if (!document.hidden) show(await ask("overview", {}, AbortSignal.timeout(TIMEOUT_MS)));
-      if (!document.hidden && !byId("activity-page").hidden) await showRunning(AbortSignal.timeout(TIMEOUT_MS));
+      if (!document.hidden && !byId("activity-page").hidden) await Promise.all([showRunning, showCostly].map((list) => list(AbortSignal.timeout(TIMEOUT_MS))));
     } catch (error) {
       if (error.status === 401) {
         await askForPassword();

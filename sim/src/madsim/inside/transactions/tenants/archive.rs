@@ -1,0 +1,108 @@
+//! Makes the archive's store fail, and restores from it as it was at a moment among the faults, or after them.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use kotoba_db_cluster::{
+    backup::{Catalog, Folder},
+    error::ClusterError,
+    placement::database::DatabaseId,
+    runtime::fs,
+    txn::Timestamp,
+};
+use madsim::time::{sleep, timeout};
+
+use super::{
+    super::{
+        super::object_store::{Condition, ObjectStore, STORE},
+        journal::Phase,
+        worker::Worker,
+    },
+    Feature, RETRY_PAUSE, backups,
+    model::Model,
+};
+use crate::check::{Check, Verdict, Violation};
+
+/// The pause between failed full backups grows with the time for which they fail.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Returns the store of one moment.
+pub(super) async fn disturb(worker: Worker) -> Arc<ObjectStore> {
+    let mut frozen = STORE.frozen();
+    while worker.journal().phase != Phase::Stopped {
+        let is_outage = worker.below(12) == 0;
+        STORE.state().condition = if is_outage { Condition::Unreachable } else { Condition::Unreliable };
+        sleep(Duration::from_millis(100 + worker.below(if is_outage { 9000 } else { 600 }))).await;
+        if worker.below(3) == 0 {
+            frozen = STORE.frozen();
+        }
+    }
+    STORE.state().condition = Condition::Healthy;
+    frozen
+}
+
+pub(super) async fn check(
+    worker: Worker,
+    among_faults: Arc<ObjectStore>,
+    models: Vec<(u8, Model)>,
+) -> Verdict {
+    let snapshots = Vec::from_iter(
+        models.iter().flat_map(|(_, model)| model.snapshots.keys()).map(|at| Timestamp(at.cast_unsigned())),
+    );
+    let last = snapshots.iter().copied().fold(Timestamp::ZERO, Timestamp::max);
+    let catching_up = async {
+        loop {
+            match read(STORE.frozen()).await {
+                Some((catalog, periods)) if periods.last().is_some_and(|(_, end)| *end >= last) => {
+                    return (catalog, periods);
+                }
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
+    };
+    let behind = |_| {
+        Violation::new(
+            Check::Liveness,
+            format!("the archive of a healed cluster does not reach timestamp {last}"),
+        )
+    };
+    let healed = timeout(CATCH_UP_TIMEOUT, catching_up).await.map_err(behind)?;
+    if healed.1.len() > 1 && worker.has(Feature::Retention) {
+        worker.journal().count("archives-with-gaps");
+    }
+    let (catalog, periods) = read(among_faults)
+        .await
+        .filter(|(_, periods)| !periods.is_empty() && worker.below(4) == 0)
+        .unwrap_or(healed);
+
+    let newest = periods[periods.len() - 1].1;
+    let archived = Vec::from_iter(
+        snapshots.into_iter().filter(|at| periods.iter().any(|(start, end)| (start..=end).contains(&at))),
+    );
+    let wanted =
+        archived.get(worker.below(1 + 3 * archived.len() as u64 / 2) as usize).copied().unwrap_or(newest);
+    let (directory, partitions) =
+        (Path::new("/fetched"), Some(worker.below(3) as u32).filter(|count| *count > 0));
+    fs::create_dir_all(directory).expect("a client's disk does not fail");
+    let refused = |error: ClusterError| {
+        Violation::new(Check::Invariant, format!("timestamp {wanted} of the archive's {periods:?}: {error}"))
+    };
+    let manifest =
+        catalog.fetch(Some(wanted), partitions, directory, &|| ()).await.map_err(refused)?.manifest;
+    let node = backups::restore(&worker, directory, &manifest).await.map_err(refused)?;
+    backups::compare(&worker, node, &models, wanted.0.cast_signed(), newest.0.cast_signed()).await?;
+    worker.journal().count("archives-restored");
+    Ok(())
+}
+
+/// The archive, and the ranges of timestamps that it promises.
+async fn read(store: Arc<ObjectStore>) -> Option<(Catalog, Vec<(Timestamp, Timestamp)>)> {
+    let cluster = store.state().objects.keys().next()?.split('/').next()?.to_owned();
+    let catalog = Catalog::read(Folder::new(store, &cluster, DatabaseId::DEFAULT))
+        .await
+        .expect("this store is healthy");
+    let periods = catalog.periods().into_iter().map(|(first, last)| {
+        (first.end, catalog.unchanged_after(last).map_or(last.end, |checkpoint| checkpoint.through))
+    });
+    let periods = periods.collect();
+    Some((catalog, periods))
+}

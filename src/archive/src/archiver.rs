@@ -1,0 +1,293 @@
+//! Writes the segments of one database. Any number of archivers may work at once, and each may stop at any step.
+
+use std::{
+    collections::BTreeSet,
+    mem::take,
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use futures_util::future::try_join_all;
+use kotoba_consensus::placement::{PartitionId, Register};
+use kotoba_graph::{
+    Cid,
+    archive::{Record, Selection},
+    copy::Page,
+    history::Retention,
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::Timestamp;
+
+use crate::{
+    Checkpoint, ErasureLog, Folder, Kind, Metadata, Pending, PendingErasure, Segment,
+    format::{Head, Part},
+};
+
+const PART_BYTES: usize = 4 << 20;
+/// Partitions whose changes are read at once.
+const CONCURRENT_PAGES: usize = 16;
+/// How often the checkpoint is written while nothing changes.
+const HEARTBEAT_SECONDS: u32 = 15;
+
+/// A timestamp and its wall-clock time.
+#[derive(Clone, Copy, Debug)]
+pub struct Tick {
+    pub timestamp: Timestamp,
+    pub unix_seconds: u32,
+}
+
+/// One layout of a database.
+pub trait Source: Sync {
+    fn partitions(&self) -> u32;
+
+    /// A fresh and unique timestamp. All versions below it are written, and no other will be.
+    fn close(&self) -> Pending<'_, Tick>;
+
+    fn page(&self, partition: PartitionId, selection: Selection, cursor: Vec<u8>) -> Pending<'_, Page>;
+
+    /// With every change that was acknowledged before the call.
+    fn metadata(&self) -> Pending<'_, Metadata>;
+
+    /// Removes exactly these entries from the [`ErasureLog`].
+    fn forget(&self, erasures: Vec<PendingErasure>) -> Pending<'_, ()>;
+}
+
+#[derive(Debug)]
+pub struct Archiver {
+    pub folder: Folder,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    checkpoint: Checkpoint,
+    stored: Checkpoint,
+    /// That of the last segment.
+    metadata: Option<Metadata>,
+    /// The erasures that the last round has seen to have ended.
+    ended: Vec<PendingErasure>,
+}
+
+impl Archiver {
+    /// Without a usable checkpoint it begins a new chain.
+    pub async fn resume(folder: Folder, database: String) -> Result<Self, ClusterError> {
+        let checkpoint = Checkpoint { database, ..folder.checkpoint().await?.unwrap_or_default() };
+        Ok(Self { folder, state: Mutex::new(State { checkpoint, ..State::default() }) })
+    }
+
+    /// The chain has a gap if the horizon passes this.
+    pub fn oldest_needed(&self) -> Timestamp {
+        self.state().checkpoint.floor
+    }
+
+    /// `now` is the time since 1970.
+    pub fn is_full_backup_due(&self, now: Duration, interval: Duration) -> bool {
+        let Checkpoint { last, last_full, chain_start, .. } = self.state().checkpoint;
+        let is_recent =
+            |full: Segment| now.abs_diff(Duration::from_secs(full.unix_seconds.into())) < interval;
+        last.is_some()
+            && !last_full.is_some_and(|full| (full.end >= chain_start || mutant!(M467)) && is_recent(full))
+    }
+
+    /// Returns the bytes that were written.
+    pub async fn take_full_backup(&self, source: &dyn Source) -> Result<u64, ClusterError> {
+        let tick = source.close().await?;
+        let mut writer = SegmentWriter::new(&self.folder, source, tick);
+        // A restore to the backup's own time wants the users and databases of that time.
+        let mut metadata = source.metadata().await?;
+        metadata.registers.remove_transient();
+        writer.copy(Selection::Full(tick.timestamp), tick.timestamp, 1).await?;
+        writer.add_erasures().await?;
+        (writer.head.metadata, writer.head.previous_erasures) =
+            (metadata, self.state().checkpoint.last_erasures);
+        let segment = writer.finish(Kind::Full, Timestamp::ZERO).await?;
+        self.state().checkpoint.last_full = Some(segment);
+        Ok(writer.bytes)
+    }
+
+    /// Archives all that was committed before the call, or else begins a new chain. Returns the bytes that were written.
+    pub async fn archive_changes(&self, source: &dyn Source) -> Result<u64, ClusterError> {
+        let mut from = self.state().checkpoint.clone();
+        if from.last.is_some() {
+            match self.archive_from(source, &from).await {
+                Err(error) if error.code() == ErrorCode::Expired => kotoba_runtime::warn!(
+                    "the archive of {} has a gap from {} until its next full backup: {}",
+                    from.database,
+                    from.time(),
+                    error.what()
+                ),
+                archived => return archived,
+            }
+        }
+        (from.floor, from.through) = (source.close().await?.timestamp, source.close().await?.timestamp);
+        self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }).await
+    }
+
+    async fn archive_from(&self, source: &dyn Source, from: &Checkpoint) -> Result<u64, ClusterError> {
+        let tick = source.close().await?;
+        let mut writer = SegmentWriter::new(&self.folder, source, tick);
+        writer.head = Head {
+            previous: from.last,
+            previous_erasures: from.last_erasures,
+            floor: from.floor,
+            ..writer.head
+        };
+        writer.copy(Selection::Changes(from.through, tick.timestamp), from.floor, CONCURRENT_PAGES).await?;
+        // After the pages, so that the segment has every erasure that has affected them.
+        let ended = writer.add_erasures().await?;
+
+        let mut next = Checkpoint {
+            floor: from.through,
+            through: tick.timestamp,
+            unix_seconds: tick.unix_seconds,
+            ..from.clone()
+        };
+        let is_empty = writer.head.parts == 0 && writer.head.records.is_empty();
+        if !is_empty || from.last.is_none() || self.state().metadata.as_ref() != Some(&writer.head.metadata) {
+            if mutant!(M464) {
+                self.state().checkpoint.through = tick.timestamp;
+            }
+            let kind = if ended.is_some() { Kind::Erasures } else { Kind::Changes };
+            next.last = Some(writer.finish(kind, from.last.map_or(from.through, |last| last.end)).await?);
+            next.last_erasures = next.last.filter(|_| ended.is_some()).or(from.last_erasures);
+        }
+        if let Some(checkpoint) = self.advance(next, writer.head.metadata) {
+            self.folder.write_checkpoint(checkpoint.clone()).await?;
+            self.state().stored = checkpoint;
+        }
+        // These had ended before this segment's timestamp was issued, so no later full backup has their versions.
+        let archived = std::mem::replace(&mut self.state().ended, ended.unwrap_or_default());
+        if !archived.is_empty() {
+            self.state().ended.retain(|erasure| !archived.contains(erasure));
+            source.forget(archived).await?;
+        }
+        Ok(writer.bytes)
+    }
+
+    /// Returns the checkpoint if the store needs it.
+    fn advance(&self, next: Checkpoint, archived: Metadata) -> Option<Checkpoint> {
+        let State { checkpoint, stored, metadata, .. } = &mut *self.state();
+        (*checkpoint, *metadata) = (Checkpoint { last_full: checkpoint.last_full, ..next }, Some(archived));
+        // A successor would see a gap once the last segment's changes are collected, unless the floor is behind them.
+        let is_due = (checkpoint.last, checkpoint.last_full) != (stored.last, stored.last_full)
+            || stored.last.is_some_and(|last| stored.floor < last.end)
+            || checkpoint.unix_seconds.abs_diff(stored.unix_seconds) >= bound!(HEARTBEAT_SECONDS, 1);
+        is_due.then(|| checkpoint.clone())
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no holder of this lock panics")
+    }
+}
+
+struct SegmentWriter<'a> {
+    folder: &'a Folder,
+    source: &'a dyn Source,
+    end: Tick,
+    head: Head,
+    bytes: u64,
+}
+
+impl<'a> SegmentWriter<'a> {
+    fn new(folder: &'a Folder, source: &'a dyn Source, end: Tick) -> Self {
+        Self { folder, source, end, head: Head::default(), bytes: 0 }
+    }
+
+    async fn copy(
+        &mut self,
+        selection: Selection,
+        horizon_max: Timestamp,
+        concurrency: usize,
+    ) -> Result<(), ClusterError> {
+        let mut horizon = Timestamp::ZERO;
+        let check = |page: &Page| {
+            horizon = horizon.max(page.horizon);
+            if horizon > horizon_max && !mutant!(M465) {
+                return Err(ClusterError::new(
+                    ErrorCode::Expired,
+                    "history was collected before it was archived",
+                ));
+            }
+            Ok(())
+        };
+        self.add_pages(selection, Vec::new(), concurrency, check).await?;
+        self.head.horizon = horizon;
+        Ok(())
+    }
+
+    /// Adds the metadata, and what is left of the entities of pending erasures. If there are any, it returns those that had ended.
+    async fn add_erasures(&mut self) -> Result<Option<Vec<PendingErasure>>, ClusterError> {
+        self.head.metadata = self.source.metadata().await?;
+        let registers = &mut self.head.metadata.registers;
+        let ErasureLog(mut erasures) = ErasureLog::decode(registers.get(Register::Erasures))?;
+        let have_all_ended = Retention::decode(registers.get(Register::Retention))
+            .is_some_and(|retention| retention.erasing.is_empty());
+        registers.remove_transient();
+        if erasures.is_empty() {
+            return Ok(None);
+        }
+        let mut absent = BTreeSet::from_iter(erasures.iter().flat_map(|erasure| &erasure.entities).copied());
+        let identities = absent.iter().flatten().copied().collect();
+        let note = |page: &Page| {
+            for record in Record::decode_all(&page.archived) {
+                if let Record::Survivor(version) = record? {
+                    absent.remove(version.identity().digest());
+                }
+            }
+            Ok(())
+        };
+        self.add_pages(Selection::Survivors, identities, CONCURRENT_PAGES, note).await?;
+        for identity in absent {
+            Record::Absent(Cid::from_digest(identity), self.end.timestamp).append_to(&mut self.head.records);
+        }
+        erasures.retain(|erasure| erasure.is_complete || have_all_ended);
+        Ok(Some(erasures))
+    }
+
+    async fn add_pages(
+        &mut self,
+        selection: Selection,
+        start: Vec<u8>,
+        concurrency: usize,
+        mut inspect: impl FnMut(&Page) -> Result<(), ClusterError> + Send,
+    ) -> Result<(), ClusterError> {
+        let (mut unread, mut cursors) = (0..self.source.partitions(), Vec::new());
+        loop {
+            cursors.extend(
+                unread
+                    .by_ref()
+                    .take(concurrency - cursors.len())
+                    .map(|partition| (PartitionId(partition), start.clone())),
+            );
+            if cursors.is_empty() {
+                return Ok(());
+            }
+            let reads = Vec::from_iter(
+                cursors
+                    .iter_mut()
+                    .map(|(partition, cursor)| self.source.page(*partition, selection, take(cursor))),
+            );
+            for ((partition, _), page) in take(&mut cursors).into_iter().zip(try_join_all(reads).await?) {
+                inspect(&page)?;
+                cursors.extend(page.has_more.then_some((partition, page.after)));
+                self.head.records.extend(page.archived);
+                if self.head.records.len() >= bound!(PART_BYTES, 16 << 10) {
+                    self.bytes += self
+                        .folder
+                        .write(Part(self.end.timestamp, self.head.parts), take(&mut self.head.records))
+                        .await?;
+                    self.head.parts += 1;
+                }
+            }
+        }
+    }
+
+    async fn finish(&mut self, kind: Kind, start: Timestamp) -> Result<Segment, ClusterError> {
+        let segment = Segment { end: self.end.timestamp, start, unix_seconds: self.end.unix_seconds, kind };
+        self.bytes += self
+            .folder
+            .write(segment, postcard::to_allocvec(&self.head).expect("plain data always encodes"))
+            .await?;
+        Ok(segment)
+    }
+}

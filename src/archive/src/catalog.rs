@@ -1,0 +1,163 @@
+//! The objects of one database: which times they restore, whether they are whole, and which may go.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::{StreamExt as _, future::try_join_all, stream};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::Timestamp;
+
+use crate::{Checkpoint, Folder, Kind, Segment, format::Part};
+
+pub(crate) const CONCURRENT_REQUESTS: usize = 8;
+/// How often a further database is archived while it is idle.
+pub const IDLE_INTERVAL: Duration = Duration::from_mins(5);
+
+#[derive(Debug)]
+pub struct Catalog {
+    pub folder: Folder,
+    pub checkpoint: Result<Checkpoint, ClusterError>,
+    /// Sorted by their ends.
+    pub segments: Vec<Segment>,
+    parts: Vec<Part>,
+    pub bytes: u64,
+}
+
+impl Catalog {
+    pub async fn read(folder: Folder) -> Result<Self, ClusterError> {
+        // First, so that the listing has all that it names.
+        let checkpoint = folder.checkpoint().await?;
+        let (mut segments, mut parts, mut bytes) = (Vec::<Segment>::new(), Vec::new(), 0);
+        let mut visit = |name: &str, size| {
+            segments.extend(name.parse::<Segment>());
+            parts.extend(Part::parse(name));
+            bytes += size;
+        };
+        folder.store.list(&folder.path, &mut visit).await?;
+        segments.sort_unstable();
+        Ok(Self { folder, checkpoint, segments, parts, bytes })
+    }
+
+    pub fn full_backups(&self) -> impl DoubleEndedIterator<Item = Segment> {
+        self.segments.iter().copied().filter(|segment| segment.kind == Kind::Full)
+    }
+
+    /// The changes that follow a full backup without a gap. Those of different archivers may overlap.
+    pub(crate) fn chain(&self, full: Segment) -> impl Iterator<Item = Segment> {
+        let mut reached = full.end;
+        self.segments.iter().copied().filter(move |segment| {
+            let follows = segment.kind != Kind::Full && (segment.start..segment.end).contains(&reached);
+            reached = if follows { segment.end } else { reached };
+            follows
+        })
+    }
+
+    /// The first and last segment of each period that can be restored.
+    pub fn periods(&self) -> Vec<(Segment, Segment)> {
+        let mut periods = Vec::<(Segment, Segment)>::new();
+        for full in self.full_backups() {
+            let is_idle_since =
+                |last| self.unchanged_after(last).is_some_and(|checkpoint| checkpoint.through >= full.end);
+            match periods.last_mut() {
+                Some((_, last)) if last.end >= full.end || is_idle_since(*last) => *last = full.max(*last),
+                _ => periods.push((full, self.chain(full).last().unwrap_or(full))),
+            }
+        }
+        periods
+    }
+
+    /// The checkpoint, if it shows that nothing was written for a while after a segment.
+    pub fn unchanged_after(&self, segment: Segment) -> Option<&Checkpoint> {
+        self.checkpoint
+            .as_ref()
+            .ok()
+            .filter(|checkpoint| checkpoint.last <= Some(segment) && checkpoint.through > segment.end)
+    }
+
+    /// The checkpoint, if the archive of a further database ends idle, less than an [`IDLE_INTERVAL`] before a timestamp.
+    pub fn idle_before(&self, wanted: Timestamp) -> Option<&Checkpoint> {
+        let checkpoint =
+            self.unchanged_after(*self.segments.last()?).filter(|_| !self.folder.database.is_default())?;
+        let age = Duration::from_micros(wanted.0.saturating_sub(checkpoint.through.0));
+        // The checkpoint may be a heartbeat older than the last round.
+        (!age.is_zero() && age < IDLE_INTERVAL + Duration::from_mins(1)).then_some(checkpoint)
+    }
+
+    /// Fails if a segment that is referred to is missing, and ends above a timestamp.
+    pub(crate) fn require(&self, segment: Option<Segment>, above: Timestamp) -> Result<(), ClusterError> {
+        let missing =
+            segment.filter(|segment| segment.end > above && self.segments.binary_search(segment).is_err());
+        missing.map_or(Ok(()), |segment| Err(self.folder.missing(segment)))
+    }
+
+    /// Reads every object, and returns what is missing or damaged.
+    pub async fn verify(&self, progress: &(dyn Fn() + Sync)) -> Result<BTreeSet<String>, ClusterError> {
+        let oldest = self.full_backups().next().map(|full| full.end);
+        let mut problems =
+            BTreeSet::from_iter(oldest.is_none().then(|| format!("{} has no full backup", self.folder.path)));
+        let mut note = |checked: Result<(), ClusterError>| match checked {
+            Err(error) if error.code() == ErrorCode::Backup => Ok(_ = problems.insert(error.what())),
+            checked => checked,
+        };
+        let require = |segment| self.require(segment, oldest.unwrap_or_default());
+        match &self.checkpoint {
+            Ok(checkpoint) => [checkpoint.last, checkpoint.last_erasures, checkpoint.last_full]
+                .into_iter()
+                .map(require)
+                .try_for_each(&mut note)?,
+            Err(error) => note(Err(error.clone()))?,
+        }
+        let read = |segment: Segment| async move { (segment, self.folder.head(segment).await) };
+        let mut heads = stream::iter(self.segments.clone()).map(read).buffered(CONCURRENT_REQUESTS);
+        let mut parts = Vec::new();
+        while let Some((segment, head)) = heads.next().await {
+            progress();
+            note(head.and_then(|head| {
+                parts.extend((0..head.parts).map(|number| Part(segment.end, number)));
+                require(head.previous).and(require(head.previous_erasures))
+            }))?;
+        }
+        for part in parts {
+            progress();
+            note(self.folder.read(part).await.map(drop))?;
+        }
+        Ok(problems)
+    }
+
+    /// The objects that no restore to a time from `unix_seconds` on needs. Full backups come first, so that an interrupted expiry
+    /// leaves none that lacks its later erasures.
+    fn expired(&self, unix_seconds: u64) -> Vec<Vec<String>> {
+        let Some(kept) =
+            self.full_backups().take_while(|full| u64::from(full.unix_seconds) <= unix_seconds).last()
+        else {
+            return Vec::new();
+        };
+        let (full, changes): (Vec<&Segment>, _) = self
+            .segments
+            .iter()
+            .filter(|segment| segment.end < kept.end)
+            .partition(|segment| segment.kind == Kind::Full);
+        let parts =
+            self.parts.iter().filter(|part| part.0 < kept.end).map(|part| self.folder.key(part)).collect();
+        [full, changes]
+            .into_iter()
+            .map(|segments| segments.iter().map(|segment| self.folder.key(segment)).collect())
+            .chain([parts])
+            .collect()
+    }
+
+    /// How many objects [`Self::expire`] deletes.
+    pub fn count_expired(&self, unix_seconds: u64) -> usize {
+        self.expired(unix_seconds).iter().map(Vec::len).sum()
+    }
+
+    /// Deletes what only restores to times before `unix_seconds` need.
+    pub async fn expire(&self, unix_seconds: u64, progress: &(dyn Fn() + Sync)) -> Result<(), ClusterError> {
+        for keys in self.expired(unix_seconds) {
+            for keys in keys.chunks(CONCURRENT_REQUESTS) {
+                try_join_all(Vec::from_iter(keys.iter().map(|key| self.folder.store.delete(key)))).await?;
+                keys.iter().for_each(|_| progress());
+            }
+        }
+        Ok(())
+    }
+}

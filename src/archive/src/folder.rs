@@ -1,0 +1,95 @@
+//! Reads and writes the objects of one database.
+
+use std::{fmt::Display, sync::Arc};
+
+use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_rpc::error::ClusterError;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Checkpoint, Segment, Store,
+    format::{self, Head},
+    unusable,
+};
+
+/// The name of the [`Checkpoint`]. It is never encrypted, because a node has no key to read it with.
+pub const CHECKPOINT: &str = "checkpoint.json";
+
+#[derive(Clone, Debug)]
+pub struct Folder {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) path: String,
+    pub database: DatabaseId,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CheckpointFile {
+    checkpoint: Checkpoint,
+    checksum: String,
+}
+
+impl Folder {
+    pub fn new(store: Arc<dyn Store>, cluster: &str, database: DatabaseId) -> Self {
+        Self { store, path: format!("{cluster}/{}", database.0), database }
+    }
+
+    /// That of another database of the cluster.
+    #[must_use]
+    pub fn sibling(&self, database: DatabaseId) -> Self {
+        Self::new(Arc::clone(&self.store), self.path.split('/').next().unwrap_or_default(), database)
+    }
+
+    /// The inner error: it is missing or damaged.
+    pub async fn checkpoint(&self) -> Result<Result<Checkpoint, ClusterError>, ClusterError> {
+        let Some(json) = self.store.get(&self.key(CHECKPOINT)).await? else {
+            return Ok(Err(self.missing(CHECKPOINT)));
+        };
+        let file = serde_json::from_slice::<CheckpointFile>(&json)
+            .ok()
+            .filter(|file| file.checksum == self.checksum(&file.checkpoint));
+        Ok(file.map(|file| file.checkpoint).ok_or_else(|| self.damaged(CHECKPOINT)))
+    }
+
+    pub(crate) async fn write_checkpoint(&self, checkpoint: Checkpoint) -> Result<(), ClusterError> {
+        let file = CheckpointFile { checksum: self.checksum(&checkpoint), checkpoint };
+        self.store
+            .put(&self.key(CHECKPOINT), serde_json::to_vec_pretty(&file).expect("plain data always encodes"))
+            .await
+    }
+
+    /// Returns the size of the object.
+    pub(crate) async fn write(&self, name: impl Display, payload: Vec<u8>) -> Result<u64, ClusterError> {
+        let key = self.key(name);
+        let (object, key) =
+            kotoba_node::reads::remote::blocking(move || Ok((format::pack(&key, &payload), key))).await?;
+        let bytes = object.len() as u64;
+        self.store.put(&key, object).await.map(|()| bytes)
+    }
+
+    pub(crate) async fn read(&self, name: impl Display + Copy) -> Result<Vec<u8>, ClusterError> {
+        let key = self.key(name);
+        let object = self.store.get(&key).await?.ok_or_else(|| self.missing(name))?;
+        format::unpack(&key, &object).ok_or_else(|| self.damaged(name))
+    }
+
+    pub(crate) async fn head(&self, segment: Segment) -> Result<Head, ClusterError> {
+        postcard::from_bytes(&self.read(segment).await?).map_err(|_| self.damaged(segment))
+    }
+
+    pub(crate) fn key(&self, name: impl Display) -> String {
+        format!("{}/{name}", self.path)
+    }
+
+    pub(crate) fn missing(&self, name: impl Display) -> ClusterError {
+        unusable(format!("the archive's object {} is missing", self.key(name)))
+    }
+
+    fn damaged(&self, name: impl Display) -> ClusterError {
+        unusable(format!("the archive's object {} is damaged, or of a later version", self.key(name)))
+    }
+
+    fn checksum(&self, checkpoint: &Checkpoint) -> String {
+        format::checksum(&self.path, &postcard::to_allocvec(checkpoint).expect("plain data always encodes"))
+            .to_string()
+    }
+}

@@ -1,0 +1,47 @@
+//! Continuous backups: what is written to an object store, and how it becomes a backup again. It must not read a clock or open a
+//! connection: its owner provides the [`Store`] and the [`Source`]. `docs/internals/archive.md` has the protocol.
+
+#![allow(missing_docs, missing_debug_implementations, reason = "not a part of the public API")]
+#![forbid(unsafe_code)]
+
+#[macro_use]
+extern crate kotoba_base;
+
+mod archiver;
+mod catalog;
+mod erasure_log;
+mod folder;
+mod format;
+mod merge;
+mod restore;
+
+use futures_util::future::BoxFuture;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+
+pub use self::{
+    archiver::{Archiver, Source, Tick},
+    catalog::{Catalog, IDLE_INTERVAL},
+    erasure_log::{ErasureLog, PendingErasure},
+    folder::{CHECKPOINT, Folder},
+    format::{Checkpoint, Kind, Metadata, Segment},
+    restore::Fetched,
+};
+
+pub type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
+
+/// An object store. A write is atomic, and durable when it succeeds. One that fails may still take effect, even later.
+pub trait Store: std::fmt::Debug + Send + Sync {
+    fn put<'a>(&'a self, key: &'a str, bytes: Vec<u8>) -> Pending<'a, ()>;
+
+    fn get<'a>(&'a self, key: &'a str) -> Pending<'a, Option<Vec<u8>>>;
+
+    /// Visits the name and size of each object in a folder.
+    fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()>;
+
+    /// A missing object is no error.
+    fn delete<'a>(&'a self, key: &'a str) -> Pending<'a, ()>;
+}
+
+fn unusable(what: impl Into<String>) -> ClusterError {
+    ClusterError::new(ErrorCode::Backup, what)
+}

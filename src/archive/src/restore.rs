@@ -1,0 +1,179 @@
+//! Makes an ordinary backup of any archived time.
+
+use std::{ops::Range, path::Path};
+
+use futures_util::future::try_join_all;
+use kotoba_consensus::placement::{Register, database::DatabaseId};
+use kotoba_graph::history::Retention;
+use kotoba_node::{
+    backup::{Manifest, rewind_schema, write_anchors},
+    users::Accounts,
+};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::Timestamp;
+
+use crate::{
+    Catalog, Kind, Metadata, Segment, catalog::CONCURRENT_REQUESTS, format::Part, merge::Merger, unusable,
+};
+
+#[derive(Debug)]
+pub struct Fetched {
+    pub manifest: Manifest,
+    /// Its users still have their roles in other databases.
+    pub metadata: Metadata,
+    /// Entities whose state at that time was erased later.
+    pub erased: u64,
+    /// The users, settings or databases have changed between these segments, before or after that time. It has those of the first.
+    pub changed_between: Option<[Segment; 2]>,
+}
+
+impl Catalog {
+    /// That of the newest segment which can be read. Its anchors convert times.
+    pub async fn latest_metadata(&self) -> Result<Metadata, ClusterError> {
+        let mut failure = None;
+        for segment in self.segments.iter().rev() {
+            match self.folder.head(*segment).await {
+                Err(error) if error.code() == ErrorCode::Backup => _ = failure.get_or_insert(error),
+                head => return head.map(|head| head.metadata),
+            }
+        }
+        Err(failure.unwrap_or_else(|| self.empty()))
+    }
+
+    /// Writes the backup of a snapshot, by default the newest, into an empty directory.
+    pub async fn fetch(
+        &self,
+        as_of: Option<Timestamp>,
+        partitions: Option<u32>,
+        dir: &Path,
+        progress: &(dyn Fn() + Sync),
+    ) -> Result<Fetched, ClusterError> {
+        let (snapshot, mut plan) = self.plan(as_of).await?;
+        let (base, last) = (plan[0].0, plan[plan.len() - 1].0);
+        // A user or database that was dropped just after the snapshot is still there.
+        let before =
+            plan.iter().map(|(segment, _)| *segment).rfind(|segment| segment.end <= snapshot).unwrap_or(base);
+        let is_planned =
+            |segment: &Segment| plan.binary_search_by_key(segment, |(planned, _)| *planned).is_ok();
+        let erasures = self.segments.iter().filter(|segment| {
+            segment.kind == Kind::Erasures && segment.end > base.end && !is_planned(segment) && !mutant!(M466)
+        });
+        plan.extend(Vec::from_iter(erasures.map(|segment| (*segment, Range::default()))));
+        self.require(self.last_erasures().await?, base.end)?;
+
+        let (mut merger, mut metadata, mut later) =
+            (Merger::new(dir, snapshot), Metadata::default(), Metadata::default());
+        for planned in plan.chunks(CONCURRENT_REQUESTS) {
+            let heads =
+                try_join_all(Vec::from_iter(planned.iter().map(|(segment, _)| self.folder.head(*segment))))
+                    .await?;
+            for ((segment, range), head) in planned.iter().zip(heads) {
+                self.require(head.previous_erasures, base.end)?;
+                for number in 0..head.parts {
+                    merger.add(&self.folder.read(Part(segment.end, number)).await?, range, &head)?;
+                    progress();
+                }
+                merger.add(&head.records, range, &head)?;
+                progress();
+                if *segment == before {
+                    metadata.clone_from(&head.metadata);
+                }
+                if *segment == last {
+                    later = head.metadata;
+                }
+            }
+        }
+        let (partitions, erased) = merger.finish(partitions.unwrap_or(metadata.partitions), progress)?;
+
+        let has_changed = metadata.databases != later.databases
+            || [Register::Users, Register::Settings]
+                .iter()
+                .any(|name| metadata.registers.get(*name) != later.registers.get(*name));
+        let mut registers = metadata.registers.clone();
+        for register in [Register::Catalogue, Register::SchemaHistory] {
+            registers.set(register, later.registers.get(register).to_vec());
+        }
+        rewind_schema(&mut registers, snapshot)?;
+        Accounts::decode(registers.get(Register::Users))?.save_for(DatabaseId::DEFAULT, &mut registers);
+        if let Some(mut retention) =
+            Retention::decode(registers.get(Register::Retention)).filter(|_| erased > 0)
+        {
+            retention.erased = retention.erased.max(snapshot);
+            registers.set(Register::Retention, retention.encode());
+        }
+        let manifest = Manifest::new(later.cluster_id, metadata.replication_factor, partitions)
+            .with(Some(snapshot.0), &registers);
+        write_anchors(dir, &later.anchors)?;
+        manifest.write(dir)?;
+        Ok(Fetched {
+            manifest: Manifest::read(dir)?,
+            metadata,
+            erased,
+            changed_between: has_changed.then_some([before, last]),
+        })
+    }
+
+    async fn last_erasures(&self) -> Result<Option<Segment>, ClusterError> {
+        match (&self.checkpoint, self.segments.last()) {
+            (Ok(checkpoint), _) => Ok(checkpoint.last_erasures),
+            (Err(_), Some(newest)) => Ok(self.folder.head(*newest).await?.previous_erasures),
+            (Err(_), None) => Ok(None),
+        }
+    }
+
+    /// The snapshot, and the segments that make it up, each with the timestamps to take from it.
+    async fn plan(
+        &self,
+        as_of: Option<Timestamp>,
+    ) -> Result<(Timestamp, Vec<(Segment, Range<Timestamp>)>), ClusterError> {
+        let newest = *self.segments.last().ok_or_else(|| self.empty())?;
+        let checkpoint = match (&self.checkpoint, as_of) {
+            (Err(error), None) => {
+                return Err(unusable(format!(
+                    "{}, so the newest time is unknown: name one with --as-of",
+                    error.what()
+                )));
+            }
+            (checkpoint, _) => checkpoint.clone().unwrap_or_default(),
+        };
+        let wanted = as_of.unwrap_or(newest.end.max(checkpoint.through));
+        let Some(base) = self.full_backups().rfind(|full| full.end <= wanted) else {
+            self.require(checkpoint.last_full.filter(|full| full.end <= wanted), Timestamp::ZERO)?;
+            return Err(self.not_archived(wanted));
+        };
+        let (mut plan, mut reached) = (vec![(base, Timestamp::ZERO..base.end)], base.end);
+        for segment in self.chain(base) {
+            if reached < wanted {
+                plan.push((segment, reached..segment.end.min(wanted)));
+                reached = segment.end;
+            }
+        }
+        if reached >= wanted
+            || wanted <= checkpoint.through && checkpoint.last.is_some_and(|last| last.end <= reached)
+        {
+            return Ok((wanted.min(reached), plan));
+        }
+        match self.segments.iter().find(|segment| segment.kind != Kind::Full && segment.end > reached) {
+            Some(next) => self.require(self.folder.head(*next).await?.previous, reached)?,
+            None => self.require(checkpoint.last, reached)?,
+        }
+        self.require(checkpoint.last_full.filter(|full| full.end <= wanted), reached)?;
+        Err(self.not_archived(wanted))
+    }
+
+    fn not_archived(&self, wanted: Timestamp) -> ClusterError {
+        let describe = |(first, last): (Segment, Segment)| {
+            format!("timestamps {} to {} ({} to {})", first.end, last.end, first.time(), last.time())
+        };
+        let periods = Vec::from_iter(self.periods().into_iter().map(describe)).join(" and ");
+        let periods = if periods.is_empty() { "no complete full backup" } else { &periods };
+        ClusterError::new(
+            ErrorCode::Usage,
+            format!("timestamp {wanted} is not archived: {} has {periods}", self.folder.path),
+        )
+    }
+
+    fn empty(&self) -> ClusterError {
+        unusable(format!("the archive has no segment in {}", self.folder.path))
+    }
+}

@@ -1,0 +1,270 @@
+//! `archive fetch` and `archive restore`.
+
+use std::{
+    env,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use clap::Args;
+use kotoba_archive::{Catalog, Fetched, Folder, Segment};
+use kotoba_consensus::placement::{
+    Register,
+    database::{DatabaseId, DatabaseOptions, LayoutId},
+};
+use kotoba_node::{
+    backup::{Backup, MANIFEST, Manifest, Unfinished, unwritable},
+    data_dir::identity,
+    launch::default_loader,
+    reads::remote::blocking,
+    users::{Accounts, Change, Login},
+};
+use kotoba_query::Value;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_server::start::{self, NodeConfig, RunningNode};
+use kotoba_session::{
+    Databases,
+    history::point_in_time::{PointInTime, snapshot_of},
+};
+use serde_json::{Value as Json, json};
+use tempfile::TempDir;
+use tokio::{runtime::Handle, time::sleep};
+
+use super::{counter, location::LocationArgs};
+use crate::{
+    args::{NodeArgs, OutputArgs},
+    output,
+    progress::{Count, Progress},
+    restore,
+    settings::Settings,
+};
+
+const POLL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Args)]
+pub(crate) struct FetchArgs {
+    #[command(flatten)]
+    location: LocationArgs,
+    /// A new or empty directory.
+    directory: PathBuf,
+    /// A time such as 2026-12-01T09:00Z, a timestamp or a bookmark [default: the newest].
+    #[arg(long, value_name = "WHEN")]
+    as_of: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    location: LocationArgs,
+    /// A time such as 2026-12-01T09:00Z; for one database also a timestamp or a bookmark [default: the newest].
+    #[arg(long, value_name = "WHEN")]
+    as_of: Option<String>,
+    /// Leaves out a database other than `neo4j`.
+    #[arg(long, value_name = "NAME", conflicts_with = "database")]
+    without: Vec<String>,
+    #[command(flatten)]
+    node: NodeArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn fetch(args: FetchArgs) -> Result<(), ClusterError> {
+    let database = args.location.one().await?;
+    let unfinished = Unfinished::begin(&args.directory)?;
+    let (_, summary) =
+        download(&database.name, database.folder, args.as_of.as_deref(), None, unfinished.path()).await?;
+    unfinished.finish(None, MANIFEST)?;
+    output::print(args.output.output, &summary, || format!("a backup is in {}", args.directory.display()))
+}
+
+pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
+    let (settings, as_of) = (Settings::gather(args.node, |name| env::var(name).ok())?, args.as_of.as_deref());
+    let first = args.location.one().await?;
+    // No node can start on the directory until it has all databases.
+    let unfinished = Unfinished::begin(&settings.data_dir)?;
+    let inner = Settings { data_dir: unfinished.path().join("node"), ..settings.clone() };
+    let backup = scratch(unfinished.path())?;
+    let (fetched, summary) =
+        download(&first.name, first.folder.clone(), as_of, settings.partitions, backup.path()).await?;
+    let others =
+        if args.location.database.is_some() { Vec::new() } else { others(&fetched, &args.without, as_of)? };
+
+    let progress = Progress::new("restore", Backup::steps(&fetched.manifest, None));
+    Backup::check(backup.path(), &fetched.manifest, &|| progress.one_more())?
+        .restore(restore::first_node(&inner), None)?;
+    drop((progress, backup));
+
+    let mut summaries = vec![summary];
+    if !others.is_empty() {
+        let (node, accounts) =
+            (start_alone(&inner).await?, Accounts::decode(fetched.metadata.registers.get(Register::Users))?);
+        let databases = Arc::clone(&node.services.serving()?.databases);
+        let loading = async {
+            for (id, name, options) in others {
+                let backup = scratch(unfinished.path())?;
+                let advise = |error: ClusterError| {
+                    ClusterError::new(
+                        error.code(),
+                        format!("{} (--without {name} restores the others)", error.what()),
+                    )
+                };
+                let (fetched, summary) =
+                    download(&name, first.folder.sibling(id), as_of, None, backup.path())
+                        .await
+                        .map_err(advise)?;
+                let target = Arc::clone(&databases);
+                let layout = blocking(move || load(&target, name, backup.path(), &fetched.manifest)).await?;
+                grant(&databases, &accounts, id, databases.configure(layout, options).await?).await?;
+                summaries.push(summary);
+            }
+            Ok(())
+        };
+        loading.await.and(node.stop().await)?;
+    }
+    unfinished.finish_from(&inner.data_dir, Some("wal"), identity::FILE)?;
+
+    let data_dir = settings.data_dir.display().to_string();
+    let summary = json!({ "data_dir": data_dir, "node": settings.node_id.0, "databases": summaries });
+    output::print(args.output.output, &summary, || format!("{} databases in {data_dir}", summaries.len()))?;
+    restore::tell_how_to_start(&settings);
+    Ok(())
+}
+
+fn scratch(parent: &Path) -> Result<TempDir, ClusterError> {
+    tempfile::tempdir_in(parent).map_err(|error| unwritable(parent, &error))
+}
+
+/// Writes a backup, and says what it has.
+async fn download(
+    name: &str,
+    folder: Folder,
+    as_of: Option<&str>,
+    partitions: Option<u32>,
+    dir: &Path,
+) -> Result<(Fetched, Json), ClusterError> {
+    let catalog = Catalog::read(folder).await?;
+    let latest = catalog.latest_metadata().await?;
+    let resolve = |when: &str| {
+        snapshot_of(
+            PointInTime::parse(&Value::String(when.into()), &latest.cluster_id)?.resolve(&latest.anchors)?,
+        )
+    };
+    let mut snapshot = as_of.map(resolve).transpose()?;
+    if let Some(checkpoint) = snapshot.and_then(|wanted| catalog.idle_before(wanted)) {
+        output::message(&format!(
+            "{name} was idle when it was last archived, at {}: it is restored to that time",
+            checkpoint.time()
+        ));
+        snapshot = None;
+    }
+    let fetched = catalog.fetch(snapshot, partitions, dir, &counter("steps of reading and merging")).await?;
+    let timestamp = fetched.manifest.timestamp().unwrap_or_default().0;
+    let time = latest.anchors.time_of(timestamp).map(|micros| {
+        humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + Duration::from_micros(micros)).to_string()
+    });
+    output::message(&format!("{name}: timestamp {timestamp} {}", time.as_deref().unwrap_or_default()));
+    if let Some([from, to]) = fetched.changed_between.map(|segments| segments.map(Segment::time)) {
+        output::message(&format!(
+            "{name}: the users, settings and databases are those of {from}, and some had changed by {to}"
+        ));
+    }
+    if fetched.erased > 0 {
+        output::message(&format!(
+            "{name}: {} entities were erased later, and are left out or have their earliest remaining versions",
+            fetched.erased
+        ));
+    }
+    let summary = json!({ "database": name, "timestamp": timestamp, "time": time, "erased": fetched.erased });
+    Ok((fetched, summary))
+}
+
+/// The databases to restore beside the default one.
+fn others(
+    default: &Fetched,
+    without: &[String],
+    as_of: Option<&str>,
+) -> Result<Vec<(DatabaseId, String, DatabaseOptions)>, ClusterError> {
+    let mut others = default.metadata.databases.clone();
+    for left_out in without {
+        if others.extract_if(.., |(_, name, _)| name.eq_ignore_ascii_case(left_out)).count() == 0 {
+            return Err(ClusterError::new(
+                ErrorCode::Usage,
+                format!("--without {left_out}: there was no further database of that name then"),
+            ));
+        }
+    }
+    let is_time =
+        |when: &str| matches!(PointInTime::parse(&Value::String(when.into()), ""), Ok(PointInTime::Time(_)));
+    if !others.is_empty() && !as_of.is_none_or(is_time) {
+        return Err(ClusterError::new(
+            ErrorCode::Usage,
+            "each database has its own timestamps: give --as-of a time, or add --database",
+        ));
+    }
+    Ok(others)
+}
+
+/// Runs the new node on a free port of loopback, where neither clients nor future members find it.
+async fn start_alone(settings: &Settings) -> Result<RunningNode, ClusterError> {
+    let config = NodeConfig {
+        listen: (Ipv4Addr::LOCALHOST, 0).into(),
+        peers: Vec::new(),
+        bolt: None,
+        without_passwords: false,
+        ..settings.clone().into_node_config()
+    };
+    let node = start::start(config, default_loader()).await?;
+    while !node.services.is_serving().await {
+        if node.has_ended() {
+            return Err(node.ended().await.err().unwrap_or(ClusterError::NoLeader));
+        }
+        sleep(POLL).await;
+    }
+    Ok(node)
+}
+
+/// It blocks.
+fn load(
+    databases: &Arc<Databases>,
+    name: String,
+    dir: &Path,
+    manifest: &Manifest,
+) -> Result<LayoutId, ClusterError> {
+    let (backup, runtime, mut progress) =
+        (Backup::check(dir, manifest, &|| ())?, Handle::current(), Count::new("versions loaded"));
+    let layout = runtime.block_on(databases.begin_load(
+        name,
+        manifest.partitions.len() as u32,
+        backup.fingerprint(),
+        backup.last_index(),
+    ))?;
+    backup.send_records(dir, &mut |records| {
+        progress.add(records.len());
+        runtime.block_on(
+            databases
+                .write_load(layout, &postcard::to_allocvec(&records).expect("plain data always encodes")),
+        )
+    })?;
+    runtime.block_on(databases.finish_load(layout, &backup.control()?.encode())).map(|()| layout)
+}
+
+/// Gives the users the roles in a new database that they had in the archived one.
+async fn grant(
+    databases: &Databases,
+    accounts: &Accounts,
+    archived: DatabaseId,
+    new: DatabaseId,
+) -> Result<(), ClusterError> {
+    let mut accounts = accounts.clone();
+    accounts.map_grants(|id| (id == archived).then_some(new));
+    for (name, account) in accounts.iter().filter(|(_, account)| !account.grants.is_empty()) {
+        let change =
+            Change::Scoped { is_granted: true, grants: account.grants.clone(), names: vec![name.to_owned()] };
+        databases.default.change_users(&Login::trusted(), change).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! The records of an archive. They do not depend on partitions.
+
+use kotoba_storage::graph_store::StoreError;
+use kotoba_txn::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::{Block, Cid, Generation, commit::Stamp};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Record {
+    Version(Version),
+    /// The key and name of a user whom versions refer to.
+    User(u64, String),
+    /// The oldest version that an erasure has left of an entity.
+    Survivor(Version),
+    /// An erased entity has no version left below this timestamp.
+    Absent(Cid, Timestamp),
+    /// An entity's versions up to this log index were removed between two pages.
+    Removed(Cid, u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// The key of the entity's row, without its group.
+    #[serde(with = "serde_bytes")]
+    pub entity: Vec<u8>,
+    pub index: u64,
+    pub timestamp: Timestamp,
+    pub(crate) stamp: Option<Stamp>,
+    /// The entity had lost its first version when this one was read. Then `key` is that of its first block.
+    pub is_truncated: bool,
+    pub key: Option<String>,
+    /// Those of an edge, unless the block names them.
+    pub(crate) endpoints: Option<Endpoints>,
+    #[serde(with = "serde_bytes")]
+    pub block: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoints {
+    pub target: Cid,
+    pub source_generation: u64,
+    pub target_generation: u64,
+}
+
+/// A version's place in the history of its entity.
+#[derive(Clone, Copy, Debug)]
+pub struct Outline {
+    pub previous: Option<Cid>,
+    pub generation: u64,
+    pub is_deletion: bool,
+    pub endpoints: Option<Endpoints>,
+}
+
+impl Record {
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        *out = postcard::to_extend(self, std::mem::take(out)).expect("plain data always encodes");
+    }
+
+    /// Decodes consecutive records.
+    pub fn decode_all(mut bytes: &[u8]) -> impl Iterator<Item = Result<Self, StoreError>> {
+        std::iter::from_fn(move || {
+            let decoded = (!bytes.is_empty()).then(|| postcard::take_from_bytes(bytes))?;
+            bytes = decoded.as_ref().map_or(&[], |(_, rest)| rest);
+            Some(decoded.map(|(record, _)| record).map_err(|_| StoreError::Damaged("an archived record")))
+        })
+    }
+}
+
+impl Version {
+    /// The node itself, or the source of the edge. A restore refuses a key that is too short to have one.
+    pub fn node(&self) -> Cid {
+        Cid::from_digest(self.entity.get(1..).and_then(<[u8]>::first_chunk).copied().unwrap_or_default())
+    }
+
+    pub fn identity(&self) -> Cid {
+        Cid::from_digest(self.entity.last_chunk().copied().unwrap_or_default())
+    }
+
+    /// # Errors
+    /// If the block is damaged.
+    pub fn outline(&self) -> Result<Outline, StoreError> {
+        let first =
+            Outline { previous: None, generation: Generation::FIRST.0, is_deletion: false, endpoints: None };
+        Ok(match Block::outline(&self.block).map_err(|_| StoreError::Damaged("an archived block"))? {
+            Block::Node(_) => first,
+            Block::Edge(edge) => {
+                let (source_generation, target_generation) =
+                    (edge.source_generation.0, edge.target_generation.0);
+                Outline {
+                    endpoints: Some(Endpoints { target: edge.target, source_generation, target_generation }),
+                    ..first
+                }
+            }
+            Block::Version(later) => Outline {
+                previous: Some(later.previous),
+                generation: later.generation.0,
+                is_deletion: later.deleted,
+                endpoints: self.endpoints,
+            },
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! The audit log's line for a gRPC call.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use kotoba_consensus::placement::database::DEFAULT_NAME;
+use kotoba_node::users::Login;
+use kotoba_rpc::{
+    net::{client_address, database},
+    wire::errors::CODE_KEY,
+};
+use tonic::codegen::http;
+
+use super::methods::Requirement;
+use crate::service::{
+    Services,
+    audit::{CallDetails, Entry, INTERRUPTED, OK},
+};
+
+/// These return no data of the graph, or log their own statements. Only their failures are logged.
+const ROUTINE: [&str; 6] =
+    ["GetClusterConfig", "ListMembers", "Status", "GetHistory", "GetAnchors", "Transact"];
+
+/// These are logged before their outcome is known.
+const STREAMS: [&str; 5] = ["ExecuteStream", "GetEntityStream", "BackupPartition", "Changes", "FetchState"];
+
+/// It writes its line when it is dropped, so a call that its client abandons has one too.
+pub(super) struct CallRecord {
+    services: Services,
+    method: String,
+    address: Option<SocketAddr>,
+    login: Login,
+    database: Arc<str>,
+    details: CallDetails,
+}
+
+impl CallRecord {
+    /// Whether a path is that of a method that a client can call, and the node has an audit log.
+    pub(super) fn is_wanted(services: &Services, path: &str) -> bool {
+        services.audit_log().is_some()
+            && !matches!(Requirement::of(path), Requirement::Public | Requirement::Peer)
+    }
+
+    /// For a call that the gate has decided on.
+    pub(super) fn of(services: &Services, call: &http::request::Parts) -> Self {
+        let named = || {
+            call.headers
+                .get(database::HEADER)
+                .and_then(|name| name.to_str().ok())
+                .map_or(DEFAULT_NAME.into(), |name| format!("{name:.100}").into())
+        };
+        let serving = call.extensions.get::<Services>().and_then(|services| services.serving().ok());
+        Self {
+            services: services.clone(),
+            method: format!("{:.100}", call.uri.path().rsplit('/').next().unwrap_or_default()),
+            address: client_address(&call.extensions),
+            login: call.extensions.get().cloned().unwrap_or_default(),
+            database: serving.map_or_else(named, |serving| Arc::clone(&serving.transactions.database().name)),
+            details: CallDetails { error_code: INTERRUPTED.into(), ..CallDetails::default() },
+        }
+    }
+
+    pub(super) fn end<B>(mut self, response: &mut http::Response<B>) {
+        self.details = response.extensions_mut().remove().unwrap_or_default();
+        let header = |name| response.headers().get(name)?.to_str().ok();
+        if let Some(status) = header("grpc-status").filter(|status| *status != "0") {
+            self.details.error_code =
+                header(CODE_KEY).map_or_else(|| format!("grpc-status {status}"), str::to_owned);
+        }
+    }
+}
+
+impl Drop for CallRecord {
+    fn drop(&mut self) {
+        let Self { services, method, address, login, database, details: CallDetails { subject, error_code } } =
+            &*self;
+        let outcome = match &**error_code {
+            "" if STREAMS.contains(&&**method) => "opened",
+            "" => OK,
+            code => code,
+        };
+        if let Some(audit) = services
+            .audit_log()
+            .filter(|_| ![OK, INTERRUPTED].contains(&outcome) || !ROUTINE.contains(&&**method))
+        {
+            audit.push(&Entry {
+                event: "call",
+                user: login.name(),
+                address: *address,
+                protocol: "grpc",
+                database,
+                outcome,
+                method,
+                subject,
+                ..Entry::default()
+            });
+        }
+    }
+}
