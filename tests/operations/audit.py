@@ -62,12 +62,14 @@ def lines_say_who_from_where_in_which_database_with_what_outcome(cluster):
 
     cluster.run("backup", cluster.directory / "denied", "--user=ann", at_first, fails=True)
     cluster.run("node", "create", "name=private", "--database=acme", at_first)
+    cluster.run("user", "remove", "neo4j", "--user=ann", at_first, fails=True)
     cluster.run("user", "remove", "ann", at_first)
     cluster.run("query", "RETURN 'private' AS shell", at_first)
     for wanted in (
         {"method": "BeginBackup", "user": "ann", "outcome": "KDB-0050"},
         {"method": "ExecuteOperation", "user": "neo4j", "database": "acme", "outcome": "ok"},
-        {"method": "ChangeUser", "subject": "remove ann"},
+        {"method": "ChangeUser", "subject": "remove neo4j", "user": "ann", "outcome": "KDB-0050"},
+        {"method": "ChangeUser", "subject": "remove ann", "outcome": "ok"},
         {"protocol": "grpc", "statement": "RETURN ? AS shell"},
     ):
         until(wanted, lambda wanted=wanted: any(wanted.items() <= found.items() for node in range(3) for found in lines(cluster, f"audit-{node}")))

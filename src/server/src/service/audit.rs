@@ -3,7 +3,7 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, UNIX_EPOCH},
@@ -86,11 +86,18 @@ struct Line<'l> {
     entry: &'l Entry<'l>,
 }
 
-/// What a gRPC method adds to the line of its call, as an extension of its response.
-#[derive(Clone, Debug, Default)]
+/// What a gRPC method adds to the line of its call. It is an extension of the request, because a call may end without a response.
+#[derive(Debug, Default)]
 pub(super) struct CallDetails {
-    pub(super) subject: String,
-    pub(super) error_code: String,
+    pub(super) subject: OnceLock<String>,
+    pub(super) error_code: OnceLock<String>,
+}
+
+impl CallDetails {
+    /// `None` if the call is not audited.
+    pub(super) fn of<T>(request: &tonic::Request<T>) -> Option<Arc<Self>> {
+        request.extensions().get().cloned()
+    }
 }
 
 impl<'e> Entry<'e> {

@@ -299,15 +299,14 @@ impl ClusterService for Services {
     ) -> Result<Response<v1::ClientResponse>, Status> {
         let stopwatch = self.stopwatch(Call::ExecuteOperation)?;
         let user = Permit::user_of(&request);
+        let details = CallDetails::of(&request);
         let result = self.of(&request).do_execute(request.into_inner(), &user).await;
         stopwatch.stop(Ending::done_if(result.as_ref().is_ok_and(|response| response.success)));
-        let mut response = answer(result)?;
-        if self.audit_log().is_some() {
-            let v1::ClientResponse { result_cid, error_code, .. } = response.get_ref();
-            let details = CallDetails { subject: result_cid.clone(), error_code: error_code.clone() };
-            response.extensions_mut().insert(details);
+        if let (Some(details), Ok(response)) = (details, &result) {
+            _ = details.subject.set(response.result_cid.clone());
+            _ = details.error_code.set(response.error_code.clone());
         }
-        Ok(response)
+        answer(result)
     }
 
     async fn execute_stream(

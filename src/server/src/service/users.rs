@@ -30,13 +30,16 @@ impl UserService for Services {
         request: Request<v1::ChangeUserRequest>,
     ) -> Result<Response<v1::ChangeUserResponse>, Status> {
         let login = Permit::of(&request).login;
+        let details = CallDetails::of(&request);
         let v1::ChangeUserRequest { name, change } = request.into_inner();
         let action = match change {
             Some(Asked::AddWithPassword(_)) => "add",
             Some(Asked::Remove(_)) => "remove",
             _ => "set the password of",
         };
-        let details = CallDetails { subject: format!("{action} {name}"), ..CallDetails::default() };
+        if let Some(details) = details {
+            _ = details.subject.set(format!("{action} {name:.100}"));
+        }
         let change = match change {
             Some(Asked::AddWithPassword(password)) => {
                 Change::Add { name, password, role: Some(Role::Admin), if_exists: IfExists::Fail }
@@ -50,8 +53,6 @@ impl UserService for Services {
             None => return answer(Err(errors::malformed("a change of a user is empty"))),
         };
         let changed = async { self.serving()?.transactions.change_users(&login, change).await }.await;
-        let mut response = answer(changed.map(|()| v1::ChangeUserResponse {}))?;
-        response.extensions_mut().insert(details);
-        Ok(response)
+        answer(changed.map(|()| v1::ChangeUserResponse {}))
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct CallRecord {
     address: Option<SocketAddr>,
     login: Login,
     database: Arc<str>,
-    details: CallDetails,
+    details: Arc<CallDetails>,
 }
 
 impl CallRecord {
@@ -41,7 +41,9 @@ impl CallRecord {
     }
 
     /// For a call that the gate has decided on.
-    pub(super) fn of(services: &Services, call: &http::request::Parts) -> Self {
+    pub(super) fn of(services: &Services, call: &mut http::request::Parts) -> Self {
+        let details = Arc::<CallDetails>::default();
+        call.extensions.insert(Arc::clone(&details));
         let named = || {
             call.headers
                 .get(database::HEADER)
@@ -55,25 +57,23 @@ impl CallRecord {
             address: client_address(&call.extensions),
             login: call.extensions.get().cloned().unwrap_or_default(),
             database: serving.map_or_else(named, |serving| Arc::clone(&serving.transactions.database().name)),
-            details: CallDetails { error_code: INTERRUPTED.into(), ..CallDetails::default() },
+            details,
         }
     }
 
-    pub(super) fn end<B>(mut self, response: &mut http::Response<B>) {
-        self.details = response.extensions_mut().remove().unwrap_or_default();
+    pub(super) fn end<B>(self, response: &http::Response<B>) {
         let header = |name| response.headers().get(name)?.to_str().ok();
-        if let Some(status) = header("grpc-status").filter(|status| *status != "0") {
-            self.details.error_code =
-                header(CODE_KEY).map_or_else(|| format!("grpc-status {status}"), str::to_owned);
-        }
+        self.details.error_code.get_or_init(|| match header("grpc-status") {
+            None | Some("0") => String::new(),
+            Some(status) => header(CODE_KEY).map_or_else(|| format!("grpc-status {status}"), str::to_owned),
+        });
     }
 }
 
 impl Drop for CallRecord {
     fn drop(&mut self) {
-        let Self { services, method, address, login, database, details: CallDetails { subject, error_code } } =
-            &*self;
-        let outcome = match &**error_code {
+        let Self { services, method, address, login, database, details } = &*self;
+        let outcome = match details.error_code.get().map_or(INTERRUPTED, String::as_str) {
             "" if STREAMS.contains(&&**method) => "opened",
             "" => OK,
             code => code,
@@ -90,7 +90,7 @@ impl Drop for CallRecord {
                 database,
                 outcome,
                 method,
-                subject,
+                subject: details.subject.get().map_or("", String::as_str),
                 ..Entry::default()
             });
         }

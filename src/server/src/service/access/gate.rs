@@ -157,8 +157,8 @@ where
             let admitted = services.admit(&mut call).await;
             // A member's call follows from a client's, which was logged where it arrived.
             let is_member = admitted.is_ok() && call.extensions.get::<FromMember>().is_some();
-            let record = (is_audited && !is_member).then(|| CallRecord::of(&services, &call));
-            let mut response = match admitted {
+            let record = (is_audited && !is_member).then(|| CallRecord::of(&services, &mut call));
+            let response = match admitted {
                 Ok(permit) => {
                     call.extensions.insert(permit);
                     inner.oneshot(http::Request::from_parts(call, body)).await?
@@ -166,7 +166,7 @@ where
                 Err(error) => errors::status(&error).into_http(),
             };
             if let Some(record) = record {
-                record.end(&mut response);
+                record.end(&response);
             }
             Ok(response)
         }))
