@@ -131,11 +131,23 @@ fn components(edition: &str, context: &Context) -> Rows {
     )
 }
 
+/// A description without the targets of its Markdown links, which resolve only in the manual.
+fn without_links(mut description: &str) -> String {
+    let mut plain = String::new();
+    while let Some((head, tail)) = description.split_once("](")
+        && let (Some((before, label)), Some((_, after))) = (head.rsplit_once('['), tail.split_once(')'))
+    {
+        plain.extend([before, label]);
+        description = after;
+    }
+    plain + description
+}
+
 pub(super) fn procedures(_: &Schema, _: &Context) -> Rows {
     let row = |own: &Arc<super::Procedure>| {
         vec![
             text(&own.name),
-            text(own.description),
+            text(&without_links(own.description)),
             text(if own.writes() { "WRITE" } else { "READ" }),
             Value::Boolean(!own.writes()),
             text(&own.signature),
@@ -148,7 +160,8 @@ pub(super) fn functions(_: &Schema, _: &Context) -> Rows {
     let mut all = Vec::from_iter(listed());
     all.sort_by_key(|(_, function)| function.name);
     let row = |(category, function): (&str, &Function)| {
-        let texts = [function.name, category, function.description, function.signature].map(text);
+        let texts =
+            [function.name, category, &without_links(function.description), function.signature].map(text);
         texts.into_iter().chain([true, category == "Aggregates"].map(Value::Boolean)).collect()
     };
     all.into_iter().map(row).collect()
