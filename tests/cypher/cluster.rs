@@ -115,6 +115,7 @@ fn features_on_one_node() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full slow-tests"]
 fn features_on_three_nodes() {
     run_features(3, 2);
 }

@@ -66,6 +66,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn followers_keep_no_log_beyond_its_budget() {
     let mut cluster = Cluster::prepare(3, 1);
     let slowly = format!("{SETTINGS}{SLOWLY}");

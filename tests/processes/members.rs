@@ -85,6 +85,7 @@ async fn a_fourth_node_joins_under_load_and_takes_its_share() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/full slow-tests"]
 async fn all_three_nodes_are_replaced_one_by_one_under_load() {
     let mut cluster = Cluster::start(16).await;
     let imported = cluster.import_graph().await;
