@@ -156,6 +156,7 @@ async fn commands_need_their_roles() {
         ("import FILE.jsonl", "reader", "editor"),
         ("verify", "editor", "admin"),
         ("backup FILE.backup", "editor", "admin"),
+        ("load FILE.backup loaded", "editor", "admin"),
         ("member promote n1", "editor", "admin"),
         ("member add n2 127.0.0.1:1 --no-wait", "editor", "admin"),
         ("user list", "editor", "admin"),

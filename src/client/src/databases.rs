@@ -15,7 +15,7 @@ use kotoba_rpc::{
 use super::{
     Client,
     backoff::Backoff,
-    failure::{self, Purpose},
+    failure::{self, Purpose, Trace},
 };
 
 /// How long a call of a load is retried at least. One node that hangs takes a whole deadline.
@@ -39,18 +39,22 @@ impl Client {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let (began, mut backoff) = (tokio::time::Instant::now(), Backoff::default());
+        let (began, time_limit) =
+            (tokio::time::Instant::now(), self.shared.options.deadline.max(LOAD_RETRIES));
+        let (mut trace, mut backoff) = (Trace::default(), Backoff::default());
         loop {
             let address = self.target(None);
-            match self.once(Purpose::Write, &address, call(self.shared.channels.copies(&address)?)).await {
-                Err(error)
-                    if failure::is_retryable(&error)
-                        && began.elapsed() < self.shared.options.deadline.max(LOAD_RETRIES) =>
+            let error =
+                match self.once(Purpose::Write, &address, call(self.shared.channels.copies(&address)?)).await
                 {
-                    self.avoid(&address);
-                }
-                settled => return settled,
+                    Err(error) if failure::is_retryable(&error) => error,
+                    settled => return settled,
+                };
+            trace.note(error.clone());
+            if began.elapsed() >= time_limit || trace.is_hopeless(self.routes().addresses().len()) {
+                return Err(error);
             }
+            self.avoid(&address);
             tokio::time::sleep(backoff.next()).await;
         }
     }
