@@ -42,8 +42,8 @@ class Command:
 
 
 def run(program: Path, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    # Without an environment, neither the caller's settings nor a terminal's width change the output.
-    return subprocess.run([program, *arguments], env={}, capture_output=True, text=True, timeout=60, check=check)
+    # Without an environment, neither the caller's settings nor a terminal's width change the output. The help repeats the program's name.
+    return subprocess.run(["kotoba-cluster", *arguments], executable=program, env={}, capture_output=True, text=True, timeout=60, check=check)
 
 
 def markdown(text: str) -> str:
