@@ -95,17 +95,24 @@ pub(crate) fn workspace() -> PathBuf {
 }
 
 /// Cargo's options for the profile. Level 2 takes two fifths longer to build than level 1, and seeds take a third less time.
-/// A CI host runs too few to gain from that.
+/// A CI host runs too few to gain from that, or from optimising [`LARGEST`].
 fn profile_options() -> Vec<String> {
-    let level = if env::var_os("CI").is_some() { "opt-level=1" } else { "opt-level=2" };
+    let (level, largest) = match env::var_os("CI") {
+        Some(_) => ("opt-level=1", &LARGEST[..]),
+        None => ("opt-level=2", &[][..]),
+    };
     let settings = [level, "debug=false", "lto=\"off\""].map(str::to_owned).into_iter();
-    let settings = settings.chain(UNOPTIMISED.map(|name| format!("package.{name}.opt-level=0")));
-    settings.map(|setting| format!("--config=profile.release.{setting}")).collect()
+    let unoptimised = UNOPTIMISED.iter().chain(largest).map(|name| format!("package.{name}.opt-level=0"));
+    settings.chain(unoptimised).map(|setting| format!("--config=profile.release.{setting}")).collect()
 }
 
 /// Large dependencies in which a simulated node spends little time.
-const UNOPTIMISED: [&str; 7] =
-    ["nom", "rayon", "regex", "tantivy", "tantivy-columnar", "tantivy-fst", "time"];
+const UNOPTIMISED: [&str; 8] =
+    ["bitpacking", "nom", "rayon", "regex", "tantivy", "tantivy-columnar", "tantivy-fst", "time"];
+
+/// The crates that take longest to optimise.
+const LARGEST: [&str; 4] =
+    ["kotoba-db-cluster-query", "kotoba-db-cluster-session", "kotoba-db-cluster-server", "kotoba-sim"];
 
 /// The crates that change most often and finish last. They are compiled incrementally, and on all cores.
 const INCREMENTAL: [&str; 4] =

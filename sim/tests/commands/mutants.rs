@@ -1,4 +1,4 @@
-//! The commands that need a build with mutants. `.ci/simulate` runs these tests.
+//! The commands that need a build with mutants. `.ci/full sim-checks` runs these tests.
 
 use kotoba_db_cluster::mutants::Mutant;
 
