@@ -64,7 +64,8 @@ def a_node_with_a_full_disk_learns_of_a_step(cluster, _):
     column(healthy, "neo4j", EMBED, name="full")
     assert column(healthy, "neo4j", "CALL gds.degree.write('g', {writeProperty: 'degree'}) YIELD nodePropertiesWritten") == [2000]
     ballast.unlink()
-    cluster.until_up()
+    # A sick node is also `up`, and a copy is cancelled until the others have heard of its free space.
+    until("the node has recovered", lambda: not any(node.get("sick") for node in cluster.status()["nodes"]))
     assert column(cluster.driver(2, "bolt"), "neo4j", CHECKSUM, name="full") == column(healthy, "neo4j", CHECKSUM, name="full")
 
 
