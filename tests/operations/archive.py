@@ -139,10 +139,17 @@ def a_missing_or_damaged_object_is_named(cluster):
     if cluster.options.s3:
         assert "--identity-file" in cluster.run("archive", "verify", cluster.store.url, fails=True)
         return
+    column(cluster.driver(), "neo4j", TRANSFER, i=1)
+    cluster.until_archived()
     cluster.kill(*range(cluster.count))
     objects = {kind: sorted(cluster.store.url.glob(f"*/0/*.{kind}")) for kind in ("full", "changes", "erasures", "json")}
-    newest = max(objects["changes"] + objects["erasures"])
-    for path in objects["full"][-1], objects["changes"][-3], objects["erasures"][0], newest, objects["json"][0]:
+    # After a change of leader, segments overlap and a full backup may be repeated. A restore can then do without either one.
+    for superseded in objects["full"][:-1]:
+        superseded.unlink()
+    ranges = {path: [int(bound) for bound in path.name.split("-")[:2]] for path in objects["changes"] + objects["erasures"]}
+    needed = [path for path, (end, start) in ranges.items() if sum(start < its_end and its_start < end for its_end, its_start in ranges.values()) == 1]
+    changes, erasures = ([path for path in objects[kind] if path in needed] for kind in ("changes", "erasures"))
+    for path in objects["full"][-1], changes[-3], erasures[0], max(needed), objects["json"][0]:
         whole = path.read_bytes()
         for spoil in path.unlink, lambda path=path, whole=whole: path.write_bytes(whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:]):
             spoil()
