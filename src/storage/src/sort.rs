@@ -67,6 +67,9 @@ impl Sorter {
         if self.buffer.bytes() + record_bytes > self.limits.buffer_bytes {
             self.spill()?;
         }
+        if self.buffer.bytes() > IO_BYTES {
+            self.buffer.reserve(self.limits.buffer_bytes);
+        }
         self.buffer.push(key, value);
         Ok(())
     }
@@ -196,6 +199,13 @@ struct Slot {
 impl Buffer {
     fn bytes(&self) -> usize {
         self.records.len() + size_of_val(&self.slots[..])
+    }
+
+    /// Untouched pages cost nothing, whereas growth by doubling would leave as much again with the allocator.
+    fn reserve(&mut self, bytes: usize) {
+        self.records.reserve_exact(bytes.saturating_sub(self.records.len()));
+        self.slots
+            .reserve_exact((bytes / (LENGTHS_BYTES + size_of::<Slot>())).saturating_sub(self.slots.len()));
     }
 
     fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) {
