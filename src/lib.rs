@@ -26,7 +26,7 @@ pub mod watcher {
 /// Writes and restores the backups of a simulated cluster.
 #[cfg(madsim)]
 pub mod backup {
-    pub use kotoba_archive::{Catalog, Folder, Pending, Store};
+    pub use kotoba_archive::{CHECKPOINT, Catalog, Folder, Pending, Store};
     pub use kotoba_node::backup::{Backup, FirstNode, Manifest, file_name, inspect, write_anchors};
     pub use kotoba_session::ArchiveConfig;
 }

@@ -164,10 +164,9 @@ def an_outage_beyond_the_retention_leaves_a_gap_and_stops_nothing(cluster):
     driver = cluster.driver()
     cluster.run("retention", "2s")
     column(driver, "neo4j", "CREATE (:Person {name: 'd'})")
-    [before] = column(driver, "neo4j", "CALL db.timestamp()")
-    # The period before a gap ends with its last change.
-    column(driver, "neo4j", TRANSFER, i=1)
     cluster.until_archived()
+    # No segment reaches this time: only the checkpoint says that nothing has changed.
+    before = cluster.until_archived()
     cluster.store.stop()
     column(driver, "neo4j", TRANSFER, i=1)
     [within] = column(driver, "neo4j", "CALL db.timestamp()")

@@ -119,6 +119,10 @@ impl Archiver {
                 archived => return archived,
             }
         }
+        // Only the checkpoint has this range, and the new chain replaces it.
+        if let Some(idle) = from.idle() {
+            self.folder.write(idle, Vec::new()).await?;
+        }
         (from.floor, from.through) = (source.close().await?.timestamp, source.close().await?.timestamp);
         self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }).await
     }

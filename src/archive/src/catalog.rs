@@ -16,8 +16,10 @@ pub const IDLE_INTERVAL: Duration = Duration::from_mins(5);
 pub struct Catalog {
     pub folder: Folder,
     pub checkpoint: Result<Checkpoint, ClusterError>,
-    /// Sorted by their ends.
+    /// Those with a head, sorted by their ends.
     pub segments: Vec<Segment>,
+    /// Those of [`Kind::Idle`].
+    pub(crate) idle: Vec<Segment>,
     parts: Vec<Part>,
     pub bytes: u64,
 }
@@ -34,7 +36,8 @@ impl Catalog {
         };
         folder.store.list(&folder.path, &mut visit).await?;
         segments.sort_unstable();
-        Ok(Self { folder, checkpoint, segments, parts, bytes })
+        let idle = segments.extract_if(.., |segment| segment.kind == Kind::Idle).collect();
+        Ok(Self { folder, checkpoint, segments, idle, parts, bytes })
     }
 
     pub fn full_backups(&self) -> impl DoubleEndedIterator<Item = Segment> {
@@ -51,35 +54,36 @@ impl Catalog {
         })
     }
 
-    /// The first and last segment of each period that can be restored.
+    /// The first and last segment of each period that can be restored. The last may be [`Kind::Idle`].
     pub fn periods(&self) -> Vec<(Segment, Segment)> {
         let mut periods = Vec::<(Segment, Segment)>::new();
         for full in self.full_backups() {
-            let is_idle_since =
-                |last| self.unchanged_after(last).is_some_and(|checkpoint| checkpoint.through >= full.end);
-            match periods.last_mut() {
-                Some((_, last)) if last.end >= full.end || is_idle_since(*last) => *last = full.max(*last),
-                _ => periods.push((full, self.chain(full).last().unwrap_or(full))),
+            if periods.last().is_none_or(|(_, last)| last.end < full.end) {
+                let last = self.chain(full).last().unwrap_or(full);
+                periods.push((full, self.idle_after(last.end).unwrap_or(last)));
             }
         }
         periods
     }
 
-    /// The checkpoint, if it shows that nothing was written for a while after a segment.
-    pub fn unchanged_after(&self, segment: Segment) -> Option<&Checkpoint> {
-        self.checkpoint
-            .as_ref()
-            .ok()
-            .filter(|checkpoint| checkpoint.last <= Some(segment) && checkpoint.through > segment.end)
+    /// The longest range without changes that continues from a timestamp.
+    pub(crate) fn idle_after(&self, reached: Timestamp) -> Option<Segment> {
+        let current = self.checkpoint.as_ref().ok().and_then(Checkpoint::idle);
+        self.idle
+            .iter()
+            .copied()
+            .chain(current)
+            .filter(|idle| (idle.start..idle.end).contains(&reached))
+            .max()
     }
 
-    /// The checkpoint, if the archive of a further database ends idle, less than an [`IDLE_INTERVAL`] before a timestamp.
-    pub fn idle_before(&self, wanted: Timestamp) -> Option<&Checkpoint> {
-        let checkpoint =
-            self.unchanged_after(*self.segments.last()?).filter(|_| !self.folder.database.is_default())?;
-        let age = Duration::from_micros(wanted.0.saturating_sub(checkpoint.through.0));
+    /// The range with which the archive of a further database ends idle, less than an [`IDLE_INTERVAL`] before a timestamp.
+    pub fn idle_before(&self, wanted: Timestamp) -> Option<Segment> {
+        let idle =
+            self.idle_after(self.segments.last()?.end).filter(|_| !self.folder.database.is_default())?;
+        let age = Duration::from_micros(wanted.0.saturating_sub(idle.end.0));
         // The checkpoint may be a heartbeat older than the last round.
-        (!age.is_zero() && age < IDLE_INTERVAL + Duration::from_mins(1)).then_some(checkpoint)
+        (!age.is_zero() && age < IDLE_INTERVAL + Duration::from_mins(1)).then_some(idle)
     }
 
     /// Fails if a segment that is referred to is missing, and ends above a timestamp.
@@ -120,6 +124,10 @@ impl Catalog {
             progress();
             note(self.folder.read(part).await.map(drop))?;
         }
+        for idle in &self.idle {
+            progress();
+            note(self.folder.read(idle).await.map(drop))?;
+        }
         Ok(problems)
     }
 
@@ -134,6 +142,7 @@ impl Catalog {
         let (full, changes): (Vec<&Segment>, _) = self
             .segments
             .iter()
+            .chain(&self.idle)
             .filter(|segment| segment.end < kept.end)
             .partition(|segment| segment.kind == Kind::Full);
         let parts =

@@ -22,10 +22,12 @@ pub enum Kind {
     /// Changes with erasures, which a restore to any earlier time reads too.
     Erasures,
     Full,
+    /// A range without changes, at the end of a chain. Its object is empty.
+    Idle,
 }
 
-const KINDS: [(Kind, &str); 3] =
-    [(Kind::Changes, "changes"), (Kind::Erasures, "erasures"), (Kind::Full, "full")];
+const KINDS: [(Kind, &str); 4] =
+    [(Kind::Changes, "changes"), (Kind::Erasures, "erasures"), (Kind::Full, "full"), (Kind::Idle, "idle")];
 
 /// The name of the versions in a range of timestamps. It tells all that listing and expiry need, so those need no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -150,6 +152,17 @@ pub struct Checkpoint {
 impl Checkpoint {
     pub fn time(&self) -> impl fmt::Display + use<> {
         time(self.unix_seconds)
+    }
+
+    /// The range after the last segment.
+    pub(crate) fn idle(&self) -> Option<Segment> {
+        let start = self.last?.end;
+        (start < self.through).then_some(Segment {
+            start,
+            end: self.through,
+            unix_seconds: self.unix_seconds,
+            kind: Kind::Idle,
+        })
     }
 }
 

@@ -148,10 +148,15 @@ impl Catalog {
                 reached = segment.end;
             }
         }
-        if reached >= wanted
-            || wanted <= checkpoint.through && checkpoint.last.is_some_and(|last| last.end <= reached)
-        {
-            return Ok((wanted.min(reached), plan));
+        if reached >= wanted {
+            return Ok((wanted, plan));
+        }
+        if let Some(idle) = self.idle_after(reached).filter(|idle| idle.end >= wanted) {
+            // The object's checksum covers its name.
+            if self.idle.contains(&idle) {
+                self.folder.read(idle).await?;
+            }
+            return Ok((reached, plan));
         }
         match self.segments.iter().find(|segment| segment.kind != Kind::Full && segment.end > reached) {
             Some(next) => self.require(self.folder.head(*next).await?.previous, reached)?,

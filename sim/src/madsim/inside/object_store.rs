@@ -1,17 +1,19 @@
 //! The archive's store. While it is unreliable, requests are slow, fail before or after their effect, or take effect late.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock, Mutex, MutexGuard},
     time::Duration,
 };
 
 use kotoba_db_cluster::{
-    backup::{ArchiveConfig, Pending, Store},
+    backup::{ArchiveConfig, CHECKPOINT, Pending, Store},
     error::{ClusterError, ErrorCode},
 };
 use madsim::{
+    plugin,
     rand::{Rng as _, thread_rng},
+    task::NodeId,
     time::sleep,
 };
 
@@ -35,6 +37,32 @@ pub(super) struct State {
     pub(super) objects: BTreeMap<String, Vec<u8>>,
     /// Writes that have failed, and are still on their way.
     late: Vec<(String, Vec<u8>)>,
+    /// For each checkpoint, the nodes that have read or written its present contents.
+    informed: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The store before and after each checkpoint that began a new chain, if its writer knew the one that it replaced.
+    pub(super) new_chains: Vec<[Arc<ObjectStore>; 2]>,
+}
+
+impl State {
+    fn frozen(&self) -> Arc<ObjectStore> {
+        Arc::new(ObjectStore(Mutex::new(Self { objects: self.objects.clone(), ..Self::default() })))
+    }
+
+    fn replace_checkpoint(&mut self, key: &str, json: Vec<u8>) {
+        let writer = plugin::node();
+        let informed = self.informed.insert(key.to_owned(), BTreeSet::from([writer])).unwrap_or_default();
+        let is_new_chain = self.objects.get(key).is_some_and(|old| chain_start(old) != chain_start(&json));
+        let before = (is_new_chain && informed.contains(&writer)).then(|| self.frozen());
+        self.objects.insert(key.to_owned(), json);
+        if let Some(before) = before {
+            self.new_chains.push([before, self.frozen()]);
+        }
+    }
+}
+
+fn chain_start(checkpoint: &[u8]) -> u64 {
+    let file: serde_json::Value = serde_json::from_slice(checkpoint).expect("a checkpoint is JSON");
+    file["checkpoint"]["chain_start"].as_u64().expect("a checkpoint has the start of its chain")
 }
 
 /// Nodes differ, so that some take full backups beside their changes, and some expire them.
@@ -64,7 +92,7 @@ impl ObjectStore {
 
     /// A healthy store with the objects of this moment, as if the cluster were lost now.
     pub(super) fn frozen(&self) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State { objects: self.state().objects.clone(), ..State::default() })))
+        self.state().frozen()
     }
 
     /// One way of a request.
@@ -74,8 +102,11 @@ impl ObjectStore {
             return Ok(());
         }
         sleep(Duration::from_millis(below(if below(8) == 0 { 400 } else { 10 }))).await;
-        let State { objects, late, .. } = &mut *self.state();
-        objects.extend(late.pop_if(|_| below(8) == 0));
+        let State { objects, late, informed, .. } = &mut *self.state();
+        if let Some((key, bytes)) = late.pop_if(|_| below(8) == 0) {
+            informed.remove(&key);
+            objects.insert(key, bytes);
+        }
         if condition == Condition::Unreachable || below(10) == 0 { Err(failure()) } else { Ok(()) }
     }
 }
@@ -91,13 +122,24 @@ impl Store for ObjectStore {
                 return Err(error);
             }
             tracing::debug!(target: "kotoba_sim", "the store takes {key}");
-            self.state().objects.insert(key.to_owned(), bytes);
+            if key.ends_with(CHECKPOINT) {
+                self.state().replace_checkpoint(key, bytes);
+            } else {
+                self.state().objects.insert(key.to_owned(), bytes);
+            }
             self.travel().await
         })
     }
 
     fn get<'a>(&'a self, key: &'a str) -> Pending<'a, Option<Vec<u8>>> {
-        Box::pin(async move { self.travel().await.map(|()| self.state().objects.get(key).cloned()) })
+        Box::pin(async move {
+            self.travel().await?;
+            let mut state = self.state();
+            if key.ends_with(CHECKPOINT) {
+                state.informed.entry(key.to_owned()).or_default().insert(plugin::node());
+            }
+            Ok(state.objects.get(key).cloned())
+        })
     }
 
     fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()> {

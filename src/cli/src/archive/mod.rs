@@ -79,14 +79,8 @@ async fn list(args: InspectArgs) -> Result<(), ClusterError> {
     for ArchivedDatabase { cluster, name, folder } in args.location.all().await? {
         let (id, catalog) = (folder.database.0, Catalog::read(folder).await?);
         let point = |segment: Segment| (segment.end.0, segment.time().to_string());
-        let end = |last| {
-            catalog.unchanged_after(last).map_or_else(
-                || point(last),
-                |checkpoint| (checkpoint.through.0, checkpoint.time().to_string()),
-            )
-        };
         let periods =
-            Vec::from_iter(catalog.periods().into_iter().map(|(first, last)| (point(first), end(last))));
+            Vec::from_iter(catalog.periods().into_iter().map(|(first, last)| (point(first), point(last))));
         let (count, mib) = (catalog.full_backups().count(), catalog.bytes.div_ceil(1 << 20));
         rows.extend(periods.iter().map(|(from, to)| row![cluster, id, name, from.1, to.1, count, mib]));
         rows.extend(periods.is_empty().then(|| row![cluster, id, name, "-", "-", count, mib]));

@@ -154,10 +154,10 @@ async fn download(
         )
     };
     let mut snapshot = as_of.map(resolve).transpose()?;
-    if let Some(checkpoint) = snapshot.and_then(|wanted| catalog.idle_before(wanted)) {
+    if let Some(idle) = snapshot.and_then(|wanted| catalog.idle_before(wanted)) {
         output::message(&format!(
             "{name} was idle when it was last archived, at {}: it is restored to that time",
-            checkpoint.time()
+            idle.time()
         ));
         snapshot = None;
     }

@@ -69,6 +69,7 @@ pub(super) async fn check(
     if healed.1.len() > 1 && worker.has(Feature::Retention) {
         worker.journal().count("archives-with-gaps");
     }
+    check_new_chains().await?;
     let (catalog, periods) = read(among_faults)
         .await
         .filter(|(_, periods)| !periods.is_empty() && worker.below(4) == 0)
@@ -94,15 +95,26 @@ pub(super) async fn check(
     Ok(())
 }
 
+/// A gap must not take away a time that could be restored before it.
+async fn check_new_chains() -> Verdict {
+    let periods = async |store| read(store).await.map(|(_, periods)| periods).unwrap_or_default();
+    let new_chains = std::mem::take(&mut STORE.state().new_chains);
+    for [before, after] in new_chains {
+        let (before, after) = (periods(before).await, periods(after).await);
+        if !before.iter().all(|(start, end)| after.iter().any(|kept| kept.0 <= *start && *end <= kept.1)) {
+            let message = format!("a new chain has shortened the archive's {before:?} to {after:?}");
+            return Err(Violation::new(Check::Invariant, message));
+        }
+    }
+    Ok(())
+}
+
 /// The archive, and the ranges of timestamps that it promises.
 async fn read(store: Arc<ObjectStore>) -> Option<(Catalog, Vec<(Timestamp, Timestamp)>)> {
     let cluster = store.state().objects.keys().next()?.split('/').next()?.to_owned();
     let catalog = Catalog::read(Folder::new(store, &cluster, DatabaseId::DEFAULT))
         .await
         .expect("this store is healthy");
-    let periods = catalog.periods().into_iter().map(|(first, last)| {
-        (first.end, catalog.unchanged_after(last).map_or(last.end, |checkpoint| checkpoint.through))
-    });
-    let periods = periods.collect();
+    let periods = catalog.periods().into_iter().map(|(first, last)| (first.end, last.end)).collect();
     Some((catalog, periods))
 }
