@@ -26,6 +26,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("earlier")
     parser.add_argument("--size", type=int, default=100_000, help="relationships, at least 5000")
     parser.add_argument("--turns", type=int, default=31)
+    parser.add_argument("--load", choices=["import", "offline"], default="import", help="offline: by a restore, which is faster")
     parser.add_argument("--port", type=int, default=31200, help="the first of four ports")
     options = parser.parse_args()
     if options.size < 5000 or options.turns < 1:
@@ -53,7 +54,7 @@ def main() -> None:
             for place, path in enumerate((options.program, options.earlier))
         )
         for engine in (program, earlier):
-            load(engine, options.size, SEED, "import")
+            load(engine, options.size, SEED, options.load)
         print_header(["statement", "CPU time against the earlier program"])
         ratios = []
         for name in QUERIES:
