@@ -56,7 +56,7 @@ impl CopyService for Services {
     async fn fetch_state(
         &self,
         request: Request<v1::FetchStateRequest>,
-    ) -> Result<Response<Self::FetchStateStream>, Status> {
+    ) -> Result<Response<Answers<v1::BackupPart>>, Status> {
         let v1::FetchStateRequest { group, min_index } = request.into_inner();
         answer(self.send_state(GroupId(group), Index(min_index)).await)
     }

@@ -84,7 +84,8 @@ use self::{
     slow::SlowStatements,
 };
 
-/// The answers of a gRPC stream.
+/// The answers of a gRPC stream. Methods name this type directly: for each `Self::…Stream` in a signature, rustc would spend
+/// seconds proving again that `Self` is `Send`.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// What a node's services need for one database, once it is in a cluster.
@@ -312,7 +313,7 @@ impl ClusterService for Services {
     async fn execute_stream(
         &self,
         request: Request<Streaming<v1::ClientRequest>>,
-    ) -> Result<Response<Self::ExecuteStreamStream>, Status> {
+    ) -> Result<Response<Answers<v1::ClientResponse>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
             services
@@ -336,7 +337,7 @@ impl ClusterService for Services {
     async fn get_entity_stream(
         &self,
         request: Request<Streaming<v1::GetEntityRequest>>,
-    ) -> Result<Response<Self::GetEntityStreamStream>, Status> {
+    ) -> Result<Response<Answers<v1::GetEntityResponse>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(
             services
@@ -497,7 +498,7 @@ impl ClusterService for Services {
     async fn backup_partition(
         &self,
         request: Request<v1::BackupPartitionRequest>,
-    ) -> Result<Response<Self::BackupPartitionStream>, Status> {
+    ) -> Result<Response<Answers<v1::BackupPart>>, Status> {
         let (permit, services) = (Permit::of(&request), self.of(&request));
         answer(services.do_backup_partition(request).await.map(|parts| services.while_current(permit, parts)))
     }
@@ -534,7 +535,7 @@ impl TransactionService for Services {
     async fn transact(
         &self,
         _: Request<Streaming<v1::TransactRequest>>,
-    ) -> Result<Response<Self::TransactStream>, Status> {
+    ) -> Result<Response<Answers<v1::TransactResponse>>, Status> {
         unreachable!("`TransactionRoutes` serves this call")
     }
 

@@ -20,7 +20,7 @@ impl HistoryService for Services {
     async fn changes(
         &self,
         request: Request<v1::ChangesRequest>,
-    ) -> Result<Response<Self::ChangesStream>, Status> {
+    ) -> Result<Response<Answers<v1::ChangesResponse>>, Status> {
         answer(self.of(&request).do_changes(request).await)
     }
 
