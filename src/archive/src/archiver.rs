@@ -98,8 +98,9 @@ impl Archiver {
         metadata.registers.remove_transient();
         writer.copy(Selection::Full(tick.timestamp), tick.timestamp, 1).await?;
         writer.add_erasures().await?;
-        (writer.head.metadata, writer.head.previous_erasures) =
-            (metadata, self.state().checkpoint.last_erasures);
+        let Checkpoint { last_full: previous, last_erasures: previous_erasures, .. } =
+            self.state().checkpoint;
+        writer.head = Head { metadata, previous, previous_erasures, ..writer.head };
         let segment = writer.finish(Kind::Full, Timestamp::ZERO).await?;
         self.state().checkpoint.last_full = Some(segment);
         Ok(writer.bytes)
@@ -109,7 +110,7 @@ impl Archiver {
     pub async fn archive_changes(&self, source: &dyn Source) -> Result<u64, ClusterError> {
         let mut from = self.state().checkpoint.clone();
         if from.last.is_some() {
-            match self.archive_from(source, &from).await {
+            match self.archive_from(source, &from, from.last).await {
                 Err(error) if error.code() == ErrorCode::Expired => kotoba_runtime::warn!(
                     "the archive of {} has a gap from {} until its next full backup: {}",
                     from.database,
@@ -120,22 +121,26 @@ impl Archiver {
             }
         }
         // Only the checkpoint has this range, and the new chain replaces it.
-        if let Some(idle) = from.idle() {
-            self.folder.write(idle, Vec::new()).await?;
+        let idle = from.idle().filter(|_| !mutant!(M469));
+        if let Some(idle) = idle {
+            self.folder.write_head(idle, &Head { previous: from.last, ..Head::default() }).await?;
         }
+        let previous = idle.or(from.last);
         (from.floor, from.through) = (source.close().await?.timestamp, source.close().await?.timestamp);
-        self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }).await
+        self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }, previous)
+            .await
     }
 
-    async fn archive_from(&self, source: &dyn Source, from: &Checkpoint) -> Result<u64, ClusterError> {
+    async fn archive_from(
+        &self,
+        source: &dyn Source,
+        from: &Checkpoint,
+        previous: Option<Segment>,
+    ) -> Result<u64, ClusterError> {
         let tick = source.close().await?;
         let mut writer = SegmentWriter::new(&self.folder, source, tick);
-        writer.head = Head {
-            previous: from.last,
-            previous_erasures: from.last_erasures,
-            floor: from.floor,
-            ..writer.head
-        };
+        writer.head =
+            Head { previous, previous_erasures: from.last_erasures, floor: from.floor, ..writer.head };
         writer.copy(Selection::Changes(from.through, tick.timestamp), from.floor, CONCURRENT_PAGES).await?;
         // After the pages, so that the segment has every erasure that has affected them.
         let ended = writer.add_erasures().await?;
@@ -288,10 +293,7 @@ impl<'a> SegmentWriter<'a> {
 
     async fn finish(&mut self, kind: Kind, start: Timestamp) -> Result<Segment, ClusterError> {
         let segment = Segment { end: self.end.timestamp, start, unix_seconds: self.end.unix_seconds, kind };
-        self.bytes += self
-            .folder
-            .write(segment, postcard::to_allocvec(&self.head).expect("plain data always encodes"))
-            .await?;
+        self.bytes += self.folder.write_head(segment, &self.head).await?;
         Ok(segment)
     }
 }

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, future::try_join_all, stream};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use crate::{Checkpoint, Folder, Kind, Segment, format::Part};
+use crate::{Checkpoint, Folder, Kind, Segment, format::Part, unusable};
 
 pub(crate) const CONCURRENT_REQUESTS: usize = 8;
 /// How often a further database is archived while it is idle.
@@ -16,7 +16,7 @@ pub const IDLE_INTERVAL: Duration = Duration::from_mins(5);
 pub struct Catalog {
     pub folder: Folder,
     pub checkpoint: Result<Checkpoint, ClusterError>,
-    /// Those with a head, sorted by their ends.
+    /// The segments with records and metadata, sorted by their ends.
     pub segments: Vec<Segment>,
     /// Those of [`Kind::Idle`].
     pub(crate) idle: Vec<Segment>,
@@ -88,9 +88,23 @@ impl Catalog {
 
     /// Fails if a segment that is referred to is missing, and ends above a timestamp.
     pub(crate) fn require(&self, segment: Option<Segment>, above: Timestamp) -> Result<(), ClusterError> {
-        let missing =
-            segment.filter(|segment| segment.end > above && self.segments.binary_search(segment).is_err());
+        let is_listed =
+            |segment: &Segment| self.segments.binary_search(segment).is_ok() || self.idle.contains(segment);
+        let missing = segment.filter(|segment| segment.end > above && !is_listed(segment));
         missing.map_or(Ok(()), |segment| Err(self.folder.missing(segment)))
+    }
+
+    /// Fails if the oldest full backup had a predecessor whose changes are still there. A completed expiry deletes both.
+    pub(crate) async fn require_oldest_full_backup(&self) -> Result<(), ClusterError> {
+        let Some(oldest) = self.full_backups().next().filter(|oldest| *oldest != self.segments[0]) else {
+            return Ok(());
+        };
+        self.folder.head(oldest).await?.previous.map_or(Ok(()), |previous| {
+            let missing = self.folder.missing(previous).what();
+            Err(unusable(format!(
+                "{missing}: if it has expired, `archive expire` deletes the changes that it has left"
+            )))
+        })
     }
 
     /// Reads every object, and returns what is missing or damaged.
@@ -110,8 +124,10 @@ impl Catalog {
                 .try_for_each(&mut note)?,
             Err(error) => note(Err(error.clone()))?,
         }
+        note(self.require_oldest_full_backup().await)?;
         let read = |segment: Segment| async move { (segment, self.folder.head(segment).await) };
-        let mut heads = stream::iter(self.segments.clone()).map(read).buffered(CONCURRENT_REQUESTS);
+        let mut heads =
+            stream::iter([&self.segments[..], &self.idle].concat()).map(read).buffered(CONCURRENT_REQUESTS);
         let mut parts = Vec::new();
         while let Some((segment, head)) = heads.next().await {
             progress();
@@ -123,10 +139,6 @@ impl Catalog {
         for part in parts {
             progress();
             note(self.folder.read(part).await.map(drop))?;
-        }
-        for idle in &self.idle {
-            progress();
-            note(self.folder.read(idle).await.map(drop))?;
         }
         Ok(problems)
     }

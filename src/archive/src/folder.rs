@@ -66,6 +66,10 @@ impl Folder {
         self.store.put(&key, object).await.map(|()| bytes)
     }
 
+    pub(crate) async fn write_head(&self, segment: Segment, head: &Head) -> Result<u64, ClusterError> {
+        self.write(segment, postcard::to_allocvec(head).expect("plain data always encodes")).await
+    }
+
     pub(crate) async fn read(&self, name: impl Display + Copy) -> Result<Vec<u8>, ClusterError> {
         let key = self.key(name);
         let object = self.store.get(&key).await?.ok_or_else(|| self.missing(name))?;

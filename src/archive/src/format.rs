@@ -22,7 +22,7 @@ pub enum Kind {
     /// Changes with erasures, which a restore to any earlier time reads too.
     Erasures,
     Full,
-    /// A range without changes, at the end of a chain. Its object is empty.
+    /// A range without changes, at the end of a chain. Its head has only the link to the previous segment.
     Idle,
 }
 
@@ -120,7 +120,7 @@ pub struct Metadata {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) metadata: Metadata,
-    /// `None` in a full backup, and after a gap.
+    /// A full backup links to the full backup before it. Other segments link to their predecessor, also across a gap.
     pub(crate) previous: Option<Segment>,
     pub(crate) previous_erasures: Option<Segment>,
     /// A node that is created in this segment has no edge below this timestamp.

@@ -14,6 +14,8 @@ mod folder;
 mod format;
 mod merge;
 mod restore;
+#[cfg(test)]
+mod tests;
 
 use futures_util::future::BoxFuture;
 use kotoba_rpc::error::{ClusterError, ErrorCode};

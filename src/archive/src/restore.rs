@@ -139,6 +139,7 @@ impl Catalog {
         let wanted = as_of.unwrap_or(newest.end.max(checkpoint.through));
         let Some(base) = self.full_backups().rfind(|full| full.end <= wanted) else {
             self.require(checkpoint.last_full.filter(|full| full.end <= wanted), Timestamp::ZERO)?;
+            self.require_oldest_full_backup().await?;
             return Err(self.not_archived(wanted));
         };
         let (mut plan, mut reached) = (vec![(base, Timestamp::ZERO..base.end)], base.end);
@@ -158,12 +159,20 @@ impl Catalog {
             }
             return Ok((reached, plan));
         }
-        match self.segments.iter().find(|segment| segment.kind != Kind::Full && segment.end > reached) {
+        match self.segments.iter().chain(&self.idle).filter(|segment| segment.start > reached).min() {
             Some(next) => self.require(self.folder.head(*next).await?.previous, reached)?,
             None => self.require(checkpoint.last, reached)?,
         }
-        self.require(checkpoint.last_full.filter(|full| full.end <= wanted), reached)?;
-        Err(self.not_archived(wanted))
+        let newest_base = match self.full_backups().find(|full| full.end > wanted) {
+            Some(next) => self.folder.head(next).await?.previous,
+            None => checkpoint.last_full,
+        };
+        self.require(newest_base.filter(|full| full.end <= wanted), reached)?;
+        match &self.checkpoint {
+            // Only the checkpoint has the range after the last segment.
+            Err(error) if reached >= newest.end => Err(error.clone()),
+            _ => Err(self.not_archived(wanted)),
+        }
     }
 
     fn not_archived(&self, wanted: Timestamp) -> ClusterError {

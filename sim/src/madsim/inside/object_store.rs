@@ -34,6 +34,8 @@ pub(super) struct ObjectStore(Mutex<State>);
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) condition: Condition,
+    /// The store becomes unreachable at the next checkpoint that extends a period by an idle range.
+    pub(super) fails_when_idle: bool,
     pub(super) objects: BTreeMap<String, Vec<u8>>,
     /// Writes that have failed, and are still on their way.
     late: Vec<(String, Vec<u8>)>,
@@ -51,8 +53,12 @@ impl State {
     fn replace_checkpoint(&mut self, key: &str, json: Vec<u8>) {
         let writer = plugin::node();
         let informed = self.informed.insert(key.to_owned(), BTreeSet::from([writer])).unwrap_or_default();
-        let is_new_chain = self.objects.get(key).is_some_and(|old| chain_start(old) != chain_start(&json));
+        let is_new_chain =
+            self.objects.get(key).is_some_and(|old| field(old, "chain_start") != field(&json, "chain_start"));
         let before = (is_new_chain && informed.contains(&writer)).then(|| self.frozen());
+        if self.fails_when_idle && ends_idle(&json) {
+            (self.fails_when_idle, self.condition) = (false, Condition::Unreachable);
+        }
         self.objects.insert(key.to_owned(), json);
         if let Some(before) = before {
             self.new_chains.push([before, self.frozen()]);
@@ -60,9 +66,14 @@ impl State {
     }
 }
 
-fn chain_start(checkpoint: &[u8]) -> u64 {
+fn field(checkpoint: &[u8], name: &str) -> serde_json::Value {
     let file: serde_json::Value = serde_json::from_slice(checkpoint).expect("a checkpoint is JSON");
-    file["checkpoint"]["chain_start"].as_u64().expect("a checkpoint has the start of its chain")
+    file["checkpoint"].get(name).expect("a checkpoint has this field").clone()
+}
+
+fn ends_idle(checkpoint: &[u8]) -> bool {
+    let end = |segment| field(checkpoint, segment).as_str()?.split('-').next()?.parse::<u64>().ok();
+    end("last_full").is_some() && end("last").max(end("last_full")) < field(checkpoint, "through").as_u64()
 }
 
 /// Nodes differ, so that some take full backups beside their changes, and some expire them.

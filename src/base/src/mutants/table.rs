@@ -953,4 +953,6 @@ mutants! {
         "an outage of the store that is longer than the retention";
     M468 Node Safety "the archiver reads below a timestamp that is not closed",
         "a commit that is under way";
+    M469 Node Safety "a gap in the archive drops the idle range before it",
+        "a long outage of the store that begins while nothing is written";
 }

@@ -24,18 +24,26 @@ use crate::check::{Check, Verdict, Violation};
 
 /// The pause between failed full backups grows with the time for which they fail.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
+const OUTAGE_MILLIS_MAX: u64 = 9000;
 
 /// Returns the store of one moment.
 pub(super) async fn disturb(worker: Worker) -> Arc<ObjectStore> {
     let mut frozen = STORE.frozen();
+    // A random outage rarely begins in an idle range and outlasts the retention.
+    STORE.state().fails_when_idle = worker.has(Feature::Retention);
     while worker.journal().phase != Phase::Stopped {
         let is_outage = worker.below(12) == 0;
         STORE.state().condition = if is_outage { Condition::Unreachable } else { Condition::Unreliable };
-        sleep(Duration::from_millis(100 + worker.below(if is_outage { 9000 } else { 600 }))).await;
+        sleep(Duration::from_millis(100 + worker.below(if is_outage { OUTAGE_MILLIS_MAX } else { 600 })))
+            .await;
+        if !is_outage && STORE.state().condition == Condition::Unreachable {
+            sleep(Duration::from_millis(OUTAGE_MILLIS_MAX)).await;
+        }
         if worker.below(3) == 0 {
             frozen = STORE.frozen();
         }
     }
+    STORE.state().fails_when_idle = false;
     STORE.state().condition = Condition::Healthy;
     frozen
 }

@@ -1,0 +1,169 @@
+//! The loss or damage of each object of an archive with gaps, idle ranges and several full backups.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+};
+
+use kotoba_consensus::placement::{PartitionId, database::DatabaseId};
+use kotoba_graph::{archive::Selection, copy::Page};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::Timestamp;
+
+use crate::{Archiver, Catalog, Folder, Metadata, Pending, PendingErasure, Source, Store, Tick};
+
+type Objects = BTreeMap<String, Vec<u8>>;
+
+#[derive(Debug, Default)]
+struct MemoryStore(Mutex<Objects>);
+
+fn ready<'a, T: Send + 'a>(value: T) -> Pending<'a, T> {
+    Box::pin(std::future::ready(Ok(value)))
+}
+
+impl Store for MemoryStore {
+    fn put<'a>(&'a self, key: &'a str, bytes: Vec<u8>) -> Pending<'a, ()> {
+        self.0.lock().unwrap().insert(key.to_owned(), bytes);
+        ready(())
+    }
+
+    fn get<'a>(&'a self, key: &'a str) -> Pending<'a, Option<Vec<u8>>> {
+        ready(self.0.lock().unwrap().get(key).cloned())
+    }
+
+    fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()> {
+        for (key, object) in &*self.0.lock().unwrap() {
+            visit(&key[folder.len() + 1..], object.len() as u64);
+        }
+        ready(())
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Pending<'a, ()> {
+        self.0.lock().unwrap().remove(key);
+        ready(())
+    }
+}
+
+/// An empty graph. Its replication factor stands for its state.
+#[derive(Default)]
+struct Database {
+    clock: AtomicU32,
+    horizon: AtomicU32,
+    changes: AtomicU32,
+}
+
+impl Source for Database {
+    fn partitions(&self) -> u32 {
+        1
+    }
+
+    fn close(&self) -> Pending<'_, Tick> {
+        let now = self.clock.fetch_add(1, Relaxed) + 1;
+        ready(Tick { timestamp: Timestamp(now.into()), unix_seconds: now * 60 })
+    }
+
+    fn page(&self, _: PartitionId, _: Selection, _: Vec<u8>) -> Pending<'_, Page> {
+        ready(Page { horizon: Timestamp(self.horizon.load(Relaxed).into()), ..Page::default() })
+    }
+
+    fn metadata(&self) -> Pending<'_, Metadata> {
+        ready(Metadata {
+            partitions: 1,
+            replication_factor: 1 + self.changes.load(Relaxed),
+            ..Metadata::default()
+        })
+    }
+
+    fn forget(&self, _: Vec<PendingErasure>) -> Pending<'_, ()> {
+        ready(())
+    }
+}
+
+/// Three periods. The first ends with a change, and the others idle.
+async fn archive() -> Objects {
+    let (store, database) = (Arc::new(MemoryStore::default()), Database::default());
+    let folder = Folder::new(store.clone(), "cluster", DatabaseId::DEFAULT);
+    let archiver = Archiver::resume(folder, "neo4j".to_owned()).await.unwrap();
+    for step in "idle full change change gap full change idle gap full change full change idle".split(' ') {
+        match step {
+            "full" => _ = archiver.take_full_backup(&database).await.unwrap(),
+            "change" => _ = database.changes.fetch_add(1, Relaxed),
+            "gap" => database.horizon.store(database.clock.load(Relaxed), Relaxed),
+            _ => {}
+        }
+        archiver.archive_changes(&database).await.unwrap();
+    }
+    store.0.lock().unwrap().clone()
+}
+
+async fn catalog(objects: Objects) -> Catalog {
+    let store = Arc::new(MemoryStore(Mutex::new(objects)));
+    Catalog::read(Folder::new(store, "cluster", DatabaseId::DEFAULT)).await.unwrap()
+}
+
+async fn restore(catalog: &Catalog, timestamp: u64) -> Result<Metadata, ClusterError> {
+    let directory = tempfile::tempdir().unwrap();
+    Ok(catalog.fetch(Some(Timestamp(timestamp)), None, directory.path(), &|| ()).await?.metadata)
+}
+
+#[tokio::test]
+async fn every_missing_or_damaged_object_is_named() {
+    let objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    assert_eq!((whole.periods().len(), whole.idle.len()), (3, 1));
+    assert_eq!(whole.verify(&|| ()).await.unwrap(), BTreeSet::new());
+    let mut states = Vec::new();
+    for timestamp in whole.periods().into_iter().flat_map(|(first, last)| first.end.0..=last.end.0) {
+        states.push((timestamp, restore(&whole, timestamp).await.unwrap()));
+    }
+
+    let mut failures = Vec::new();
+    // No restore needs the segment before the first full backup.
+    for (key, is_lost) in objects.keys().skip(1).flat_map(|key| [(key, true), (key, false)]) {
+        let mut objects = objects.clone();
+        if is_lost {
+            objects.remove(key);
+        } else {
+            objects.get_mut(key).unwrap().pop();
+        }
+        let catalog = catalog(objects).await;
+        let problems = catalog.verify(&|| ()).await.unwrap();
+        if problems.is_empty() || !problems.iter().all(|problem| problem.contains(key)) {
+            failures.push(format!("{key}, lost: {is_lost}, verify: {problems:?}"));
+        }
+        for (timestamp, state) in &states {
+            match restore(&catalog, *timestamp).await {
+                Ok(restored) if restored == *state => {}
+                Err(error) if error.what().contains(key) => {}
+                other => failures.push(format!("{key}, lost: {is_lost}, at {timestamp}: {other:?}")),
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[tokio::test]
+async fn expired_objects_and_gaps_are_not_reported_as_missing() {
+    let objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    let periods = whole.periods();
+    for kept in whole.full_backups() {
+        let before = catalog(objects.clone()).await;
+        before.expire(kept.unix_seconds.into(), &|| ()).await.unwrap();
+        let after = Catalog::read(before.folder).await.unwrap();
+        assert_eq!(after.verify(&|| ()).await.unwrap(), BTreeSet::new());
+        for timestamp in 1..periods[2].1.end.0 + 2 {
+            let is_kept = timestamp >= kept.end.0
+                && periods.iter().any(|(first, last)| (first.end.0..=last.end.0).contains(&timestamp));
+            let refusal = restore(&after, timestamp).await.err().map(|error| error.code());
+            assert_eq!(
+                refusal,
+                (!is_kept).then_some(ErrorCode::Usage),
+                "{timestamp} after expiry up to {kept}"
+            );
+        }
+    }
+}
