@@ -36,17 +36,17 @@ const PUBLIC: u32 = 0o644;
 pub(super) struct CertArgs {
     #[command(subcommand)]
     kind: Kind,
-    /// Where the authority is, and where the files are written.
+    /// The directory of the CA and of the new files.
     #[arg(long, global = true, value_name = "DIR", default_value = "kotoba-certs")]
     dir: PathBuf,
-    /// How long the certificate is valid [default: 365; an authority: 3650].
+    /// How long the certificate is valid [default: 365; for a CA, 3650].
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=36_500))]
     days: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Kind {
-    /// Makes the authority that signs all others: ca.pem and ca.key.
+    /// Creates the CA that signs all other certificates: ca.pem and ca.key.
     Authority,
     /// Makes or renews node-NAME.pem and node-NAME.key.
     Node {

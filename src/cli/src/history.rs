@@ -36,10 +36,10 @@ pub(super) struct ChangesArgs {
     /// A cursor, a timestamp, a bookmark or a time such as 2026-12-01T09:00Z [default: the earliest retained change].
     #[arg(long, value_name = "WHEN")]
     from: Option<String>,
-    /// Goes on with new changes until it is stopped.
+    /// Keeps printing new changes until it is stopped.
     #[arg(long)]
     follow: bool,
-    /// Keeps the cursor in this file. If the file exists, the feed goes on from there instead of --from.
+    /// Keeps the cursor in this file. If the file exists, the feed resumes from there instead of --from.
     #[arg(long, value_name = "FILE")]
     cursor_file: Option<PathBuf>,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(super) struct EraseArgs {
     /// Keeps the current versions, and all relationships.
     #[arg(long)]
     history_only: bool,
-    /// How long to wait for the nodes to rewrite their files. They go on afterwards.
+    /// How long to wait for the nodes to rewrite their files. They continue afterwards.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = humantime::parse_duration)]
     wait: Duration,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(super) struct EraseArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RetentionArgs {
-    /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted for good.
+    /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted permanently.
     #[arg(value_name = "TIME")]
     period: Option<String>,
     #[command(flatten)]

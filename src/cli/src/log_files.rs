@@ -31,7 +31,7 @@ pub(super) struct LogArgs {
     /// Appends a JSON line for each slow statement to this file; `-` is standard output.
     #[arg(long, value_name = "FILE")]
     pub(super) slow_log: Option<PathBuf>,
-    /// From how long on a statement is slow [default: 250ms].
+    /// The duration from which a statement counts as slow [default: 250ms].
     #[arg(long, value_name = "TIME")]
     pub(super) slow_threshold: Option<Span>,
     /// Both logs show literals and parameters, but never passwords.

@@ -19,7 +19,7 @@ const ALWAYS: &str = "kotoba_cluster";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum LogFormat {
-    /// Lines for people.
+    /// Plain text.
     #[default]
     Text,
     /// One JSON object a line.

@@ -25,7 +25,7 @@ pub(super) enum UserCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Adds a user. From the first one on, the cluster serves users only.
+    /// Adds a user. The first user turns authentication on.
     Add {
         #[command(flatten)]
         new: NewPasswordArgs,
@@ -33,17 +33,17 @@ pub(super) enum UserCommand {
         #[arg(long, value_parser = roles(), default_value = "admin")]
         role: Role,
     },
-    /// Gives a user another password.
+    /// Changes a user's password.
     Password(NewPasswordArgs),
-    /// Gives a user a role, beside those it has.
+    /// Grants a user an additional role.
     Grant(RoleArgs),
-    /// Takes a role from a user.
+    /// Revokes a user's role.
     Revoke(RoleArgs),
     /// Removes a user.
     Remove {
         /// The user's name.
         name: String,
-        /// Even the last one: then nobody is asked for a password any more.
+        /// Allows removing the last user, which turns authentication off.
         #[arg(long)]
         last: bool,
         #[command(flatten)]

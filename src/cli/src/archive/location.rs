@@ -11,9 +11,9 @@ use super::{keys::Keys, store::Bucket};
 
 #[derive(Debug, Args)]
 pub(crate) struct LocationArgs {
-    /// What the nodes have as `--archive`.
+    /// The archive's location, as in the nodes' `--archive`.
     url: String,
-    /// The id of a cluster, or its beginning, if the archive has several.
+    /// The id of a cluster, or a prefix of it, if the archive has several.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
     /// One database, by its name or by `#` and its id.

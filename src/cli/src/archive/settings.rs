@@ -25,7 +25,7 @@ pub(crate) struct ArchiveArgs {
     /// How often a full backup is archived [default: 24h].
     #[arg(long, value_name = "TIME")]
     pub(crate) archive_full_interval: Option<Span>,
-    /// How far back restores must reach, such as 30d. Older backups are deleted [default: none is].
+    /// How far back restores must reach, such as 30d. Older backups are deleted [default: keep all].
     #[arg(long, value_name = "TIME")]
     pub(crate) archive_keep: Option<Span>,
 }

@@ -18,7 +18,7 @@ pub(crate) struct ConnectArgs {
     /// The database [default: $KOTOBA_DATABASE, else neo4j].
     #[arg(long, value_name = "NAME")]
     pub(crate) database: Option<String>,
-    /// Who you are, where the cluster has users [default: $KOTOBA_USER].
+    /// Your user name, if the cluster has users [default: $KOTOBA_USER].
     #[arg(long, value_name = "NAME")]
     pub(crate) user: Option<String>,
     /// A file with your password [default: $KOTOBA_PASSWORD_FILE, else $KOTOBA_PASSWORD, else it is asked for].

@@ -32,7 +32,7 @@ pub(crate) struct QueryArgs {
     /// What $NAME stands for: NAME=TEXT, NAME:=JSON, 'NAME => EXPRESSION', or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(crate) parameters: Vec<String>,
-    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: told by content].
+    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: inferred from content].
     #[arg(long, value_name = "NAME")]
     pub(crate) encoding: Option<String>,
     /// How results are printed.
@@ -52,7 +52,7 @@ pub(crate) struct FindArgs {
     /// Find the edges with this label, and their source nodes.
     #[arg(long, value_name = "LABEL")]
     pub(crate) label: Option<String>,
-    /// The most entities to show.
+    /// The maximum number of entities to show.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: u32,
     #[command(flatten)]
@@ -142,12 +142,12 @@ pub(crate) struct CreateEdgeArgs {
     /// A part of the edge's identity, to keep equal edges apart.
     #[arg(long)]
     pub(crate) key: Option<String>,
-    /// CID or key of the node the edge leaves.
+    /// The source node's CID or key.
     #[arg(value_name = "SRC")]
     pub(crate) source: String,
     /// The edge's label.
     pub(crate) label: String,
-    /// CID or key of the node the edge enters.
+    /// The target node's CID or key.
     #[arg(value_name = "DST")]
     pub(crate) target: String,
     /// `name=text` or `name:=JSON`.
@@ -215,10 +215,10 @@ pub(crate) struct DeleteArgs {
 /// Which edges of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Direction {
-    /// Those that leave it.
+    /// Outgoing edges.
     #[default]
     Out,
-    /// Those that enter it.
+    /// Incoming edges.
     In,
     /// All.
     Both,

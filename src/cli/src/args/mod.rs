@@ -51,7 +51,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: crate::user::UserCommand,
     },
-    /// Makes an authority, and certificates for nodes, clients and users.
+    /// Creates a certificate authority (CA), and certificates for nodes, clients and users.
     Cert(crate::cert::CertArgs),
     /// Creates, reads, changes and deletes nodes of the graph.
     Node {
@@ -63,7 +63,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: EdgeCommand,
     },
-    /// Runs a statement of Cypher, or several from a prompt.
+    /// Runs a Cypher statement, or several from a prompt.
     Query(QueryArgs),
     /// Lists the edges of a node and the nodes at their other ends.
     Neighbors(NeighborsArgs),
@@ -100,7 +100,7 @@ pub(crate) enum Command {
     Restore(Box<RestoreArgs>),
     /// Makes a new database of a running cluster from a backup.
     Load(crate::load::LoadArgs),
-    /// Saves what is left of a cluster that lost a majority of its nodes for good.
+    /// Recovers the data of a cluster that has permanently lost a majority of its nodes.
     Recover {
         #[command(subcommand)]
         command: RecoverCommand,

@@ -44,7 +44,7 @@ impl ImportArgs {
 
 #[derive(Debug, Default, Args)]
 pub(super) struct Options {
-    /// The files' format [default: told by content and name].
+    /// The files' format [default: inferred from content and name].
     #[arg(long, value_enum)]
     pub(super) format: Option<Format>,
     /// Says what would be created and updated, and writes nothing.
@@ -59,46 +59,46 @@ pub(super) struct Options {
     /// The column with the keys of nodes [default: id or key].
     #[arg(long, value_name = "COLUMN")]
     pub(super) key: Option<String>,
-    /// The column with the keys of the nodes that edges leave [default: source, from or src].
+    /// The column with the key of an edge's source node [default: source, from or src].
     #[arg(long, value_name = "COLUMN")]
     pub(super) from: Option<String>,
-    /// The column with those that they enter [default: target, to or dst].
+    /// The column with the key of an edge's target node [default: target, to or dst].
     #[arg(long, value_name = "COLUMN")]
     pub(super) to: Option<String>,
     /// The column with the types of edges [default: type or label].
     #[arg(long, value_name = "COLUMN")]
     pub(super) type_column: Option<String>,
-    /// Stands before every key, as NAME:KEY: for files whose keys also mean other nodes.
+    /// The ID space: prefixes every key as NAME:KEY, so that equal keys of different files stay apart.
     #[arg(long, value_name = "NAME")]
     pub(super) space: Option<String>,
-    /// The same for the nodes that edges enter, where that is another one.
+    /// The ID space of the edges' target nodes, if it differs from `--space`.
     #[arg(long, value_name = "NAME")]
     pub(super) to_space: Option<String>,
-    /// Adds a file's labels to nodes of the same key even if they look like other things.
+    /// Adds a file's labels to nodes of the same key even if those appear to be different entities.
     #[arg(long)]
     pub(super) merge_labels: bool,
-    /// What to do where an edge names a node that is nowhere [default: create for edge lists, else refuse].
+    /// What to do if an edge names a node that does not exist [default: create for edge lists, else refuse].
     #[arg(long, value_enum, value_name = "WHAT")]
     pub(super) missing_nodes: Option<Missing>,
-    /// What stands before the fraction of a number in CSV and edge lists [default: told by the numbers].
+    /// The decimal separator in CSV and edge lists [default: inferred from the numbers].
     #[arg(long, value_enum, value_name = "SIGN")]
     pub(super) decimal: Option<Decimal>,
     /// The names of the columns of files without a header.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(super) columns: Vec<String>,
-    /// The type of a column or property, like zip:string or born:date [default: told by its cells].
+    /// The type of a column or property, like zip:string or born:date [default: inferred from its cells].
     #[arg(long = "column-type", value_name = "NAME:TYPE", value_parser = column_type)]
     pub(super) column_types: Vec<(String, Type)>,
-    /// A text that marks a missing value, like NA or '\N' [default: the usual ones, among numbers only].
+    /// A string that marks a missing value, like NA or '\N' [default: the usual ones, among numbers only].
     #[arg(long = "null", value_name = "MARK", allow_hyphen_values = true)]
     pub(super) null_marks: Vec<String>,
     /// Whether 01/02/2024 begins with the day or the month.
     #[arg(long, value_enum, value_name = "ORDER")]
     pub(super) date_order: Option<DateOrder>,
-    /// What separates the cells of CSV: one character, or `tab` [default: told by the header].
+    /// The field separator of CSV: one character, or `tab` [default: inferred from the header].
     #[arg(long, value_name = "SIGN", value_parser = separator)]
     pub(super) separator: Option<u8>,
-    /// How CSV quotes its cells [default: told by the rows].
+    /// How CSV quotes its cells [default: inferred from the rows].
     #[arg(long, value_enum, value_name = "STYLE")]
     pub(super) quoting: Option<Quoting>,
     /// The sheet of a workbook to read [default: all that have a header].
@@ -110,7 +110,7 @@ pub(super) struct Options {
     /// How far a compressed file may expand, like 20GiB [default: 100 times its size, or 256MiB if that is more].
     #[arg(long, value_name = "SIZE")]
     pub(super) max_unpacked: Option<Size>,
-    /// The files' encoding, like windows-1251 or shift_jis [default: told by content].
+    /// The files' encoding, like windows-1251 or shift_jis [default: inferred from content].
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,
     /// Which of the columns that flags name a file has had, once any was looked at for them.
