@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import csv
 import importlib.util
+import itertools
 import json
 import logging
 import os
@@ -287,11 +288,13 @@ class Ours(Engine):
 
     def settle(self) -> None:
         """Also waits for the projection, which the first statement after a start asks for."""
-        while True:
+        for check in itertools.count(1):
             before = self.cpu()
             time.sleep(7)
-            if self.cpu() - before < 0.15 * len(self.processes):
+            if (used := self.cpu() - before) < 0.15 * len(self.processes):
                 return
+            if check % 9 == 0:
+                print(f"  not idle yet: {used / 7:.0%} of a core. On a busy machine, compaction is throttled to 9%", file=sys.stderr)
 
     def disk(self) -> dict[str, int]:
         """The size of one node, after a restart that flushes the rows in memory."""

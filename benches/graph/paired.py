@@ -28,6 +28,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--turns", type=int, default=31)
     parser.add_argument("--load", choices=["import", "offline"], default="import", help="offline: by a restore, which is faster")
     parser.add_argument("--port", type=int, default=31200, help="the first of four ports")
+    parser.add_argument("--keep", metavar="DIR", help="keep the loaded databases there, and use them again")
     options = parser.parse_args()
     if options.size < 5000 or options.turns < 1:
         parser.error("--size must be at least 5000, and --turns at least 1")
@@ -49,8 +50,9 @@ def ratio(program: Ours, earlier: Ours, name: str, options: argparse.Namespace) 
 def main() -> None:
     options = arguments()
     with tempfile.TemporaryDirectory() as temporary, contextlib.ExitStack() as stack:
+        root = Path(options.keep or temporary, f"paired-{options.size}-{options.load}")
         program, earlier = (
-            stack.enter_context(Ours(Path(temporary, str(place)), options.port + 2 * place, program=path))
+            stack.enter_context(Ours(root / str(place), options.port + 2 * place, program=path))
             for place, path in enumerate((options.program, options.earlier))
         )
         for engine in (program, earlier):
