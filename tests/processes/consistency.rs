@@ -62,6 +62,13 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
     cluster.until_serving().await;
     let writer = connect(&cluster, 0, WAIT_TIMEOUT).await;
     writer.cypher(ACCOUNTS, &Parameters::new()).await.unwrap();
+    let sum =
+        |name: &str| cluster.addresses().iter().map(|address| series(&scrape(address).1)[name]).sum::<f64>();
+    // A background task loads the cache once a second, and the transfers can take less than that.
+    eventually("loaded row cache", WAIT_TIMEOUT, async || {
+        if sum("kotoba_row_cache_bytes") > 0.0 { Ok(()) } else { Err("it is empty".to_owned()) }
+    })
+    .await;
     let mut written = Instant::now();
     for moves in 1..=20 {
         let options = QueryOptions::session(transfer(&writer, moves).await);
@@ -72,9 +79,8 @@ async fn sessions_follow_bookmarks_across_nodes_with_and_without_a_projection() 
         assert!(records.freshness.level == ReadLevel::Session && records.freshness.bookmark >= options.after);
         assert!(records.summary.counters.is_empty());
     }
-    let sum =
-        |name: &str| cluster.addresses().iter().map(|address| series(&scrape(address).1)[name]).sum::<f64>();
-    assert!(sum("kotoba_weak_reads_total") > 0.0 && sum("kotoba_row_cache_bytes") > 0.0);
+    assert!(sum("kotoba_weak_reads_total") > 0.0);
+    assert!(sum("kotoba_row_cache_bytes") > 0.0);
     // Bounded reads of a quiet graph renew its age without log entries.
     let (reader, bound) = (connect(&cluster, 1, WAIT_TIMEOUT).await, Duration::from_millis(500));
     eventually("quiet cluster", WAIT_TIMEOUT, async || {
