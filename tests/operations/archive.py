@@ -49,6 +49,9 @@ class Archived(Production):
         said = self.run("archive", command, self.store.url, *self.keys, *words, "--output=json", fails=fails)
         return said if fails else json.JSONDecoder().raw_decode(said)[0]
 
+    def failures(self):
+        return sum(self.metric(node, "archive_failures_total") for node in self.processes)
+
     def until_archived(self, database="neo4j"):
         [now] = column(self.driver(), database, "CALL db.timestamp()")
         until("the archive has the database", lambda: self.succeeds("archive", "list", self.store.url, "--database", database))
@@ -175,8 +178,11 @@ def an_outage_beyond_the_retention_leaves_a_gap_and_stops_nothing(cluster):
     until("history is collected", lambda: len(column(driver, "neo4j", HISTORY)) == 1)
     assert max(cluster.metric(node, "archive_lag_seconds") for node in cluster.processes) >= 4
     until("status tells", lambda: "the archive is falling behind" in cluster.run("status"))
+    retries = cluster.failures() + cluster.count + 1
+    until("the archivers have retried", lambda: cluster.failures() >= retries)
     cluster.store.start()
     cluster.until_archived()
+    assert 1 <= len(warnings := cluster.logged("has a gap")) <= cluster.count, warnings
     assert len(cluster.archive("list", "--database=neo4j")[0]["periods"]) == 2
     assert "is not archived" in cluster.archive("fetch", cluster.directory / "gap", "--as-of", within, fails=True)
     with cluster.restored("--database=neo4j", "--as-of", before) as (new, _):

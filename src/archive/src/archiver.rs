@@ -66,6 +66,8 @@ struct State {
     metadata: Option<Metadata>,
     /// The erasures that the last round has seen to have ended.
     ended: Vec<PendingErasure>,
+    /// Where the last gap that was logged begins.
+    reported_gap: Option<Timestamp>,
 }
 
 impl Archiver {
@@ -111,12 +113,7 @@ impl Archiver {
         let mut from = self.state().checkpoint.clone();
         if from.last.is_some() {
             match self.archive_from(source, &from, from.last).await {
-                Err(error) if error.code() == ErrorCode::Expired => kotoba_runtime::warn!(
-                    "the archive of {} has a gap from {} until its next full backup: {}",
-                    from.database,
-                    from.time(),
-                    error.what()
-                ),
+                Err(error) if error.code() == ErrorCode::Expired => self.report_gap(&from, &error),
                 archived => return archived,
             }
         }
@@ -129,6 +126,18 @@ impl Archiver {
         (from.floor, from.through) = (source.close().await?.timestamp, source.close().await?.timestamp);
         self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }, previous)
             .await
+    }
+
+    /// Warns once, although each retry during an outage finds the gap again.
+    fn report_gap(&self, from: &Checkpoint, cause: &ClusterError) {
+        if self.state().reported_gap.replace(from.through) != Some(from.through) {
+            kotoba_runtime::warn!(
+                "the archive of {} has a gap from {} until its next full backup: {}",
+                from.database,
+                from.time(),
+                cause.what()
+            );
+        }
     }
 
     async fn archive_from(

@@ -145,7 +145,7 @@ impl Catalog {
 
     /// The objects that no restore to a time from `unix_seconds` on needs. Full backups come first, so that an interrupted expiry
     /// leaves none that lacks its later erasures.
-    fn expired(&self, unix_seconds: u64) -> Vec<Vec<String>> {
+    pub(crate) fn expired(&self, unix_seconds: u64) -> Vec<Vec<String>> {
         let Some(kept) =
             self.full_backups().take_while(|full| u64::from(full.unix_seconds) <= unix_seconds).last()
         else {

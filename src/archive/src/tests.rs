@@ -167,3 +167,26 @@ async fn expired_objects_and_gaps_are_not_reported_as_missing() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_interrupted_expiry_loses_no_kept_time_and_the_next_one_completes_it() {
+    let mut objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    let (kept, end) = (whole.full_backups().last().unwrap(), whole.periods()[2].1.end);
+    let keep_from = kept.unix_seconds.into();
+    for key in whole.expired(keep_from).concat() {
+        objects.remove(&key).unwrap();
+        let interrupted = catalog(objects.clone()).await;
+        for timestamp in 1..=end.0 {
+            match restore(&interrupted, timestamp).await {
+                Ok(restored) => assert_eq!(restored, restore(&whole, timestamp).await.unwrap()),
+                Err(error) => assert!(timestamp < kept.end.0, "{timestamp} after {key}: {error}"),
+            }
+        }
+        interrupted.expire(keep_from, &|| ()).await.unwrap();
+        let completed = Catalog::read(interrupted.folder).await.unwrap();
+        assert_eq!(completed.verify(&|| ()).await.unwrap(), BTreeSet::new(), "after {key}");
+        assert_eq!(completed.segments[0], kept, "after {key}");
+    }
+    assert_eq!(catalog(objects).await.segments[0], kept);
+}
