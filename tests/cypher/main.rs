@@ -4,6 +4,7 @@
 #[cfg(feature = "node")]
 mod cluster;
 mod features;
+mod index_options;
 mod memory;
 mod paging;
 mod random;

@@ -102,8 +102,12 @@ impl SearchKind {
         }
     }
 
-    /// Applies the `OPTIONS` of a command. Those that tune Neo4j's storage are ignored.
-    pub(crate) fn configured(mut self, options: Option<&Value>) -> Result<Self, Error> {
+    /// Applies the `indexConfig` of a command's `OPTIONS`. The keys that tune Neo4j's storage are added to `ignored`.
+    pub(crate) fn configured<'a>(
+        mut self,
+        options: Option<&'a Value>,
+        ignored: &mut Vec<&'a str>,
+    ) -> Result<Self, Error> {
         let config = match options {
             None => return Ok(self),
             Some(Value::Map(options)) => options
@@ -153,11 +157,15 @@ impl SearchKind {
                     let Value::Boolean(wanted) = value else { return Err(refusal("true or false")) };
                     *is_approximate = *wanted;
                 }
-                (_, "fulltext.eventually_consistent") => {}
-                (_, key)
+                (_, "fulltext.eventually_consistent") if *value == Value::Boolean(false) => {}
+                (_, "fulltext.eventually_consistent") => ignored.push(key),
+                (_, name)
                     if ["vector.hnsw.", "vector.quantization.", "spatial."]
                         .iter()
-                        .any(|prefix| key.starts_with(prefix)) => {}
+                        .any(|prefix| name.starts_with(prefix)) =>
+                {
+                    ignored.push(key);
+                }
                 _ => {
                     return Err(Error::argument(format!(
                         "A {} index has no option {}: leave it out",
