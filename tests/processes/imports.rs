@@ -197,3 +197,23 @@ async fn the_first_imports_of_a_cluster_can_be_told_apart_in_its_history() {
     assert_eq!(rows(&cluster, changes).await, json!([[2, 2]]));
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entities_that_no_batch_takes_keep_their_properties() {
+    let cluster = start().await;
+    rows(&cluster, "CREATE CONSTRAINT FOR (b:Boat) REQUIRE b.name IS UNIQUE").await;
+    rows(&cluster, "CREATE CONSTRAINT FOR ()-[t:TOWS]-() REQUIRE t.job IS UNIQUE").await;
+    let long = "x".repeat(100_000);
+    let lines = [
+        json!({"node": "a", "labels": ["Boat"], "properties": {"name": "Heron"}}),
+        json!({"node": "b", "properties": {"log": long}}),
+        json!({"edge": "TOWS", "from": "a", "to": "b", "properties": {"job": 7}}),
+        json!({"edge": "FOLLOWS", "from": "b", "to": "a", "properties": {"log": long}}),
+    ];
+    with_file(&cluster, "import", "boats.jsonl", &lines.map(|line| line.to_string()).join("\n"))
+        .await
+        .success();
+    let statement =
+        "MATCH (a:Boat)-[t:TOWS]->(b)-[f:FOLLOWS]->(a) RETURN a.name, t.job, size(b.log), size(f.log)";
+    assert_eq!(rows(&cluster, statement).await, json!([["Heron", 7, 100_000, 100_000]]));
+}

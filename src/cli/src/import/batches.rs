@@ -56,10 +56,11 @@ impl<'s> Batcher<'s> {
             }
             while self.blocks.len() < self.blocks_max && self.bytes <= BATCH_BYTES_MAX / 2 {
                 let Some(mut step) = self.input.next().transpose()? else { break };
-                let block = if self.client.is_some() { step.first_block()? } else { None };
-                let Some(block) = block.filter(|block| block.len() <= BLOCK_BYTES_MAX) else {
-                    return Ok(Some(step));
-                };
+                let block = if self.client.is_some() { step.take_first_block()? } else { None };
+                let Some(block) = block else { return Ok(Some(step)) };
+                if block.len() > BLOCK_BYTES_MAX {
+                    return step.with_properties_of(&block).map(Some);
+                }
                 self.bytes += block.len();
                 self.blocks.push(block);
                 self.steps.push(step);
@@ -88,9 +89,10 @@ impl<'s> Batcher<'s> {
             (0..u64::from(created) + unchanged).for_each(|_| progress.one_more());
             refused.sort_unstable();
             let singles = (0..)
-                .zip(self.steps.drain(..))
+                .zip(self.steps.drain(..).zip(&request.blocks))
                 .filter(|(position, _)| refused.binary_search(position).is_ok());
-            self.refused = Vec::from_iter(singles.map(|(_, step)| step)).into_iter();
+            let singles = singles.map(|(_, (step, block))| step.with_properties_of(block));
+            self.refused = singles.collect::<Result<Vec<_>, _>>()?.into_iter();
         }
     }
 }

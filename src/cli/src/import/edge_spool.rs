@@ -33,11 +33,11 @@ impl EdgeSpool {
         self.count
     }
 
-    pub(super) fn push(&mut self, edge: &Record<Ends>) -> Result<(), ClusterError> {
+    pub(super) fn push(&mut self, target: Subject, edge: &Record<Ends>) -> Result<(), ClusterError> {
         let mut bytes = postcard::to_extend(&(&edge.name, &edge.marks.types), Vec::with_capacity(256))
             .map_err(no_room)?;
         bytes.extend_from_slice(&edge.block);
-        let key: [&[u8]; 2] = [&subject(edge.name.to.as_bytes())[..8], &subject(&bytes)];
+        let key: [&[u8]; 2] = [&target[..8], &subject(&bytes)];
         bytes.clear();
         self.count += 1;
         let sorter = self.sorter.as_mut().expect("all edges are written before any is read");

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     edge_spool::EdgeSpool,
     load::{Ends, NewNode, Place, Record, Sink, duplicate_key},
-    notes::{Notes, subject},
+    notes::{Notes, Subject, subject},
 };
 use crate::files::spool::Spool;
 
@@ -54,30 +54,32 @@ impl Spools {
         })
     }
 
-    fn mention(&mut self, place: Place, name: &str) -> Result<Named, ClusterError> {
+    /// Registers a name, if it is new.
+    fn mention(&mut self, place: Place, name: &str) -> Result<Subject, ClusterError> {
         let subject = subject(name.as_bytes());
-        if let Some(known) = self.named.get(subject)? {
-            return Ok(known);
+        if !self.named.contains(subject)? {
+            self.has_cids |= name.parse::<Cid>().is_ok();
+            self.names.push(&(place, name.to_owned()))?;
+            self.named.set(subject, Named::default())?;
         }
-        self.has_cids |= name.parse::<Cid>().is_ok();
-        self.names.push(&(place, name.to_owned()))?;
-        self.named.set(subject, Named::default())?;
-        Ok(Named::default())
+        Ok(subject)
     }
 }
 
 impl Sink for Spools {
     fn node(&mut self, NewNode { identity, record, .. }: NewNode) -> Result<(), ClusterError> {
-        let (known, new) = (self.mention(record.place, &record.name)?, *identity.digest());
+        let name = self.mention(record.place, &record.name)?;
+        let (known, new) = (self.named.get(name)?.unwrap_or_default(), *identity.digest());
         if known.new.is_some_and(|other| other != new && !known.is_implied) {
             return Err(duplicate_key(&record.name));
         }
-        self.named.set(subject(record.name.as_bytes()), Named { new: Some(new), ..Named::default() })?;
+        self.named.set(name, Named { new: Some(new), ..Named::default() })?;
         self.nodes.push(&record)
     }
 
     fn may_lack(&mut self, place: Place, name: &str) -> Result<bool, ClusterError> {
-        Ok(self.mention(place, name)?.new.is_none())
+        let name = self.mention(place, name)?;
+        Ok(self.named.get(name)?.is_none_or(|known| known.new.is_none()))
     }
 
     fn implied(&mut self, NewNode { identity, record, .. }: NewNode) -> Result<(), ClusterError> {
@@ -88,7 +90,7 @@ impl Sink for Spools {
 
     fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError> {
         self.mention(edge.place, &edge.name.from)?;
-        self.mention(edge.place, &edge.name.to)?;
-        self.edges.push(&edge)
+        let target = self.mention(edge.place, &edge.name.to)?;
+        self.edges.push(target, &edge)
     }
 }

@@ -14,7 +14,10 @@ use kotoba_client::{
 };
 use kotoba_consensus::placement::partition_of;
 use kotoba_graph::{Block, Change, Cid, EdgeBlock, Generation, NodeBlock};
-use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::convert::properties_from_wire,
+};
 
 use super::{
     IN_FLIGHT, Tally,
@@ -84,35 +87,38 @@ impl Step {
         Ok(Some(Self { place: record.place, node, content, action }))
     }
 
-    /// The first block of the entity that it creates, if it creates one. A new endpoint is taken to be in its first generation.
-    pub(super) fn first_block(&mut self) -> Result<Option<Bytes>, ClusterError> {
+    /// Moves the properties into the first block of the entity that it creates, if it creates one. A batch then holds no maps.
+    /// A new endpoint is taken to be in its first generation.
+    pub(super) fn take_first_block(&mut self) -> Result<Option<Bytes>, ClusterError> {
         let Content { properties, marks } = &mut self.content;
-        let block;
-        (block, *properties) = match &self.action {
+        Ok(Some(match &self.action {
             Action::Create { key } => {
-                let node = NodeBlock {
-                    key: Some(key.clone()).filter(|key| !key.is_empty()),
-                    properties: take(properties),
-                };
-                (node.encode_with(marks)?, node.properties)
+                let key = Some(key.clone()).filter(|key| !key.is_empty());
+                NodeBlock { key, properties: take(properties) }.encode_with(marks)?
             }
             Action::Connect { label, target, lives: (from, to) } => {
                 let [source_generation, target_generation] =
                     [from, to].map(|life| life.map_or(Generation::FIRST, Generation));
-                let (label, properties) = (label.clone(), take(properties));
                 let edge = EdgeBlock {
-                    label,
+                    label: label.clone(),
                     source: self.node,
                     target: *target,
                     source_generation,
                     target_generation,
-                    properties,
+                    properties: take(properties),
                 };
-                (edge.encode_with(marks)?, edge.properties)
+                edge.encode_with(marks)?
             }
             Action::Update { .. } | Action::UpdateEdge { .. } => return Ok(None),
-        };
-        Ok(Some(block))
+        }))
+    }
+
+    /// Undoes [`Self::take_first_block`], for a write that becomes a single operation.
+    pub(super) fn with_properties_of(mut self, first_block: &[u8]) -> Result<Self, ClusterError> {
+        let block = Block::decode(first_block)
+            .map_err(|error| ClusterError::new(ErrorCode::Internal, format!("a first block: {error}")))?;
+        self.content.properties = block.into_properties();
+        Ok(self)
     }
 
     fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster<'_>) -> Job {
