@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Wall time of builds and checks in fresh clones of a commit and of a baseline. Needs an idle machine, and up to hours.
 
-  program  the README's first command until `ready`, a clean release build, and a rebuild after an edit of the transaction code
+  first    the README's first command until `ready`
+  release  a clean release build, and a rebuild after an edit of the transaction code
   suite    the README's simulation suite until its first part starts
   ci       a cold `.ci/run`, and a warm `.ci/quick` after the same edit, which is compared with the baseline's cold run
 """
@@ -63,13 +64,14 @@ def edit(clone: Path) -> None:
     file.write_text("// Edited.\n" + file.read_text())
 
 
-def program(clone: Path) -> Seconds:
-    first = readme_command(clone, "cargo")
-    release = timed(clone, RELEASE_BUILD)
-    # A first command with `--release` would have begun with the same build. Another profile shares nothing with it.
-    ready = timed(clone, first, until=r"^ready ") + (release if "--release" in first else 0)
+def first(clone: Path) -> Seconds:
+    return {"fresh clone to `ready`": timed(clone, readme_command(clone, "cargo"), until=r"^ready ")}
+
+
+def release(clone: Path) -> Seconds:
+    clean = timed(clone, RELEASE_BUILD)
     edit(clone)
-    return {"fresh clone to `ready`": ready, "clean release build": release, "release rebuild": timed(clone, RELEASE_BUILD)}
+    return {"clean release build": clean, "release rebuild": timed(clone, RELEASE_BUILD)}
 
 
 def suite(clone: Path) -> Seconds:
@@ -85,7 +87,7 @@ def ci(clone: Path) -> Seconds:
     return seconds
 
 
-MEASURES: dict[str, Callable[[Path], Seconds]] = {"program": program, "suite": suite, "ci": ci}
+MEASURES: dict[str, Callable[[Path], Seconds]] = {"first": first, "release": release, "suite": suite, "ci": ci}
 
 
 @contextlib.contextmanager
