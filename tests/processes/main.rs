@@ -1,5 +1,5 @@
 //! Clusters of real `kotoba-cluster` processes, and what befalls them: kills at any moment, pauses,
-//! deleted directories, wrong commands. `docs/internals/testing.md` tells what each test shows.
+//! deleted directories, wrong commands. `docs/internals/testing.md` has the rules for these tests.
 //!
 //! Every wait polls for what it waits for and has a deadline; no sleep decides a test. The clusters of
 //! one run stand one after the other, so that a machine with few cores is not the cause of elections.
