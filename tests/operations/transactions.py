@@ -14,6 +14,7 @@ from nodes import Nodes, arguments
 CREATE = "UNWIND range(1, $entities / 4) AS i CREATE (a:Item {i: i})-[:NEAR]->(b:Item), (b)-[:NEAR]->(a)"
 COUNT = "MATCH (n:Item) OPTIONAL MATCH (n)-[r]->() RETURN count(n) + count(r)"
 INCREMENT = "MATCH (c:Counter {k: 1}) SET c.n = c.n + 1 RETURN c.n"
+WRITE_BUFFER_BYTES = 64 << 20  # the default
 
 
 def connect(nodes, node=0):
@@ -46,7 +47,10 @@ def log_bytes(nodes):
 def create_and_delete(options, partitions, entities):
     """The CPU seconds of both transactions with their cleanup, without the counts that check them, and the log bytes."""
     with Nodes(options) as nodes:
-        processes = nodes.start(f"--partitions={partitions}")
+        # With the whole write buffer, a small run would end before its first compaction, and only a large one would pay for any.
+        settings = nodes.directory / "settings.toml"
+        settings.write_text(f"[store]\nwrite_buffer_bytes = {WRITE_BUFFER_BYTES * entities // options.entities}\n")
+        processes = nodes.start(f"--partitions={partitions}", f"--config={settings}")
         run(nodes, "RETURN 1")
         cpu = 0
         for statement, node, expected in [(CREATE, 0, entities), ("MATCH (n) DETACH DELETE n", 2, 0)]:
