@@ -30,7 +30,8 @@ Seconds = dict[str, float]
 def timed(clone: Path, command: str, until: str | None = None) -> float:
     """Seconds until the command succeeds, or until it prints a line that matches `until`."""
     print(f"$ {command}", file=sys.stderr)
-    environment = {name: value for name, value in os.environ.items() if name not in ("CARGO_TARGET_DIR", "CI", "RUSTC_WRAPPER")}
+    overrides = ("CARGO_PROFILE_DEV_INCREMENTAL", "CARGO_TARGET_DIR", "CI", "RUSTC_WRAPPER")
+    environment = {name: value for name, value in os.environ.items() if name not in overrides}
     if (tck := ROOT.parent / "shared/tck").is_dir():
         environment.setdefault("TCK_DIR", str(tck))
     began = time.monotonic()

@@ -216,4 +216,5 @@ async fn entities_that_no_batch_takes_keep_their_properties() {
     let statement =
         "MATCH (a:Boat)-[t:TOWS]->(b)-[f:FOLLOWS]->(a) RETURN a.name, t.job, size(b.log), size(f.log)";
     assert_eq!(rows(&cluster, statement).await, json!([["Heron", 7, 100_000, 100_000]]));
+    cluster.finish();
 }

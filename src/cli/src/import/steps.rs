@@ -87,8 +87,8 @@ impl Step {
         Ok(Some(Self { place: record.place, node, content, action }))
     }
 
-    /// Moves the properties into the first block of the entity that it creates, if it creates one. A batch then holds no maps.
-    /// A new endpoint is taken to be in its first generation.
+    /// Moves the properties into the first block of the entity that it creates, if it creates one. Keeping them for a whole
+    /// batch would cause cache misses. A new endpoint is taken to be in its first generation.
     pub(super) fn take_first_block(&mut self) -> Result<Option<Bytes>, ClusterError> {
         let Content { properties, marks } = &mut self.content;
         Ok(Some(match &self.action {
