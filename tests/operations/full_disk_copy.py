@@ -13,6 +13,8 @@ def a_full_disk_cancels_a_copy(cluster, driver):
     before, ballast = alone(driver, "acme", SUMMARY), cluster.directory / "n2/ballast"
     alone(driver, "system", "ALTER DATABASE acme SET OPTION partitions 8 NOWAIT")
     subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=1M"], capture_output=True)
+    # n2 must persist this change of the meta group before it has noticed that its disk is full.
+    column(driver, "acme", "CALL db.settings.set('rebuild_after', '6m')")
     until("the copy has ended", lambda: "copying" not in shown(driver, "acme", "statusMessage")[0])
     partitions, message = shown(driver, "acme", "partitions, statusMessage")
     assert partitions == 1 and "n2 has no room" in message, (partitions, message)

@@ -258,6 +258,11 @@ impl Disks {
         self.with(node, |machine| machine.full = full);
     }
 
+    /// Whether the disk is full in a way that a node outlasts without a restart.
+    pub(super) fn is_log_full(&self, node: NodeId) -> bool {
+        self.with(node, |machine| matches!(machine.full, Some(Full::Log | Full::Reported)))
+    }
+
     /// Nothing is done before `until`.
     pub(super) fn stall(&self, node: NodeId, until: Instant) {
         self.with(node, |machine| machine.stalled_until = Some(until));

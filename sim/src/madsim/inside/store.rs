@@ -64,6 +64,7 @@ pub(super) struct AuditedStore {
 struct Flushes {
     progress: Persisting,
     requests: u64,
+    waits_for_room: bool,
     /// What the flush in progress covers.
     pending: Option<(u64, AppliedIndexes)>,
 }
@@ -167,6 +168,17 @@ impl GraphStore for AuditedStore {
         let mut flushes = self.flushes();
         let everything = (flushes.progress.committed, self.applied());
         self.flush(&mut flushes, everything)
+    }
+
+    /// Like the default store, it keeps rows in memory while the disk has no room.
+    fn try_persist(&self) -> Result<bool, StoreError> {
+        let is_full = simulator::<Disks>().is_log_full(node());
+        self.flushes().waits_for_room = is_full;
+        if is_full { Ok(false) } else { self.persist().map(|()| true) }
+    }
+
+    fn is_full(&self) -> bool {
+        self.flushes().waits_for_room && simulator::<Disks>().is_log_full(node())
     }
 
     fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {

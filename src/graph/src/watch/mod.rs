@@ -549,6 +549,10 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         self.store.persist()
     }
 
+    fn try_persist(&self) -> Result<bool, StoreError> {
+        self.store.try_persist()
+    }
+
     fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
         let post = self.post(group);
         {

@@ -1,7 +1,6 @@
 //! Free disk space.
 //!
-//! The log can wait on a full disk and go on; the graph store below the state machines cannot, and stops
-//! for good. So the last bytes of a disk are not used: with less than a reserve free, the log begins no
+//! The last bytes of a disk are not used: with less than a reserve free, the log begins no
 //! segment, and the applier does nothing until there is room again. Meanwhile the node leads nothing: the driver
 //! looks at the disk too, and hands leaderships over while the applier still answers the writes that were under way.
 //!
@@ -80,20 +79,24 @@ impl DiskSpaceMonitor {
 }
 
 /// Blocks a thread's jobs while the disk is at its reserve.
-pub(crate) struct DiskSpaceGuard<F, B> {
+pub(crate) struct DiskSpaceGuard {
     room: Arc<DiskSpaceMonitor>,
     /// Whether what was done before still waits for room, whatever the disk says: a user may have used up a quota.
-    is_blocked: B,
+    is_blocked: Box<dyn Fn() -> bool + Send>,
     /// Called with `true` when the disk is full, and with `false` when it has space again.
-    full: F,
+    full: Box<dyn Fn(bool) + Send>,
     jobs: u32,
     /// Since when it has found no room.
     short_since: Option<Instant>,
 }
 
-impl<F: Fn(bool), B: Fn() -> bool> DiskSpaceGuard<F, B> {
-    pub(crate) fn new(room: Arc<DiskSpaceMonitor>, is_blocked: B, full: F) -> Self {
-        Self { room, is_blocked, full, jobs: 0, short_since: None }
+impl DiskSpaceGuard {
+    pub(crate) fn new(
+        room: Arc<DiskSpaceMonitor>,
+        is_blocked: impl Fn() -> bool + Send + 'static,
+        full: impl Fn(bool) + Send + 'static,
+    ) -> Self {
+        Self { room, is_blocked: Box::new(is_blocked), full: Box::new(full), jobs: 0, short_since: None }
     }
 
     fn is_open(&self) -> bool {
@@ -111,12 +114,18 @@ impl<F: Fn(bool), B: Fn() -> bool> DiskSpaceGuard<F, B> {
         if !is_blocked && self.short_since.get_or_insert_with(Instant::now).elapsed() < GRACE {
             return;
         }
+        self.wait_for_room().await;
+    }
+
+    /// Reports a full disk, and returns when it has room. Returns false if the node stops instead.
+    pub(crate) async fn wait_for_room(&mut self) -> bool {
         (self.full)(true);
         while !self.is_open() {
             thread::sleep(self.room.poll_interval).await;
         }
         self.short_since = None;
         (self.full)(false);
+        !self.room.given_up.load(Relaxed)
     }
 }
 

@@ -49,21 +49,22 @@ pub(crate) fn start_applier<S: GraphStore>(
     let told = move |full| {
         let _ = full_events.send(Event::Apply(ApplyEvent::Full(full)));
     };
-    let gate = DiskSpaceGuard::new(Arc::clone(room), move || filling.is_full(), told);
+    let guard = DiskSpaceGuard::new(Arc::clone(room), move || filling.is_full(), told);
     let events = events.clone();
     let report = move |event: ApplyEvent| {
         // A driver that is gone needs no reports.
         let _ = events.send(Event::Apply(event));
     };
-    let mut applier = Applier::new(
+    let applier = Applier::new(
         store.clone(),
         living,
         map_file,
         Arc::clone(views),
         Arc::clone(shared),
+        guard,
         Box::new(report),
     );
-    Worker::start_behind(gate, "applier", move |job| applier.run(job), obituary(died)).map_err(no_thread)
+    Worker::start_loop("applier", |jobs| applier.serve(jobs), obituary(died)).map_err(no_thread)
 }
 
 /// Tells the driver that a thread panicked.

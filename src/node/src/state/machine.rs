@@ -108,12 +108,14 @@ fn commit_row<S: GraphStore>(
     Ok(digest)
 }
 
-/// Removes everything the store holds of a group, durably: another replica of it may begin here, and must not
-/// find this state under its own log after a crash. A reader finds either all of it, or that there is no state.
+/// Removes everything the store holds of a group. A reader finds either all of it, or that there is no state.
+///
+/// Returns whether the store must be persisted: another replica of the group may begin here, and must not find this state
+/// under its own log after a crash.
 ///
 /// # Errors
 /// Where the store fails: some rows may be left.
-pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+pub(crate) fn remove<S: GraphStore>(store: &S, group: GroupId) -> Result<bool, StoreError> {
     let rows = KeyRange::prefix(&graph::group_prefix(group));
     let mut is_empty = true;
     let looked = store.scan(&rows, Order::Ascending, &mut |_, _| {
@@ -122,10 +124,18 @@ pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), Sto
     });
     // What cannot be read has to go as well.
     if is_empty && looked.is_ok() {
-        return Ok(());
+        return Ok(false);
     }
     store.end_group(group)?;
-    if mutant!(M319) { Ok(()) } else { store.persist() }
+    Ok(!mutant!(M319))
+}
+
+/// Removes a group's state durably, while the node starts.
+///
+/// # Errors
+/// Where the store fails or has no room.
+pub(crate) fn forget<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
+    if remove(store, group)? { store.persist() } else { Ok(()) }
 }
 
 /// The state machine of one group.
@@ -253,14 +263,11 @@ impl<S: GraphStore> Machine<S> {
                 }
                 *digest = commit_row(&self.store, GroupId::META, state.encode(), *applied)?;
                 batch.digest = *digest;
-                if *state.state() != before
+                // Which replicas this node has must not be forgotten once they have voted, nor who may log on, nor which
+                // rules hold.
+                batch.must_persist = *state.state() != before
                     || state.registers().version() != registers
-                    || state.level() != level
-                {
-                    // Which replicas this node has must not be forgotten once they have voted, nor who may log on, nor which
-                    // rules hold.
-                    self.store.persist()?;
-                }
+                    || state.level() != level;
                 if has_outcome {
                     batch.meta = Some(state.clone());
                 }
@@ -305,7 +312,13 @@ fn apply_graph<S: GraphStore>(
     })?;
     Ok((
         done,
-        Batch { verify, meta: None, digest: machine.digest(), clock: machine.clock(), seal: machine.seal() },
+        Batch {
+            verify,
+            digest: machine.digest(),
+            clock: machine.clock(),
+            seal: machine.seal(),
+            ..Batch::default()
+        },
     ))
 }
 

@@ -380,10 +380,10 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
 
 const OTHER_POSITION: &str = "it is of another position than the leader said";
 
-/// Puts a received snapshot in the place of a group's state, durably, and removes its file.
+/// Puts a received snapshot in the place of a group's state. The file must stay until the store is persisted.
 ///
 /// # Errors
-/// Where the file or the store cannot be used. The file stays, so that it can be done again.
+/// Where the file or the store cannot be used.
 pub(crate) fn import<S: GraphStore>(
     store: &S,
     group: GroupId,
@@ -396,10 +396,6 @@ pub(crate) fn import<S: GraphStore>(
     }
     file.rewind()?;
     snapshot::import(store, group, &mut file)?;
-    if !mutant!(M276) {
-        store.persist()?;
-    }
-    fs::remove_file(path)?;
     Ok(())
 }
 
@@ -421,7 +417,10 @@ pub(crate) fn finish_installs<S: GraphStore>(
         if needs_snapshot(recovered, applied)
             && fs::exists(&file).map_err(|error| unwritable(&file, &error))?
         {
-            match import(store, group, start.position, &file) {
+            let installed = import(store, group, start.position, &file)
+                .and_then(|()| Ok(store.persist()?))
+                .and_then(|()| Ok(fs::remove_file(&file)?));
+            match installed {
                 Ok(()) => {}
                 // Every group needs the store.
                 Err(ImportError::Store(error)) if !matches!(error, StoreError::Damaged(_)) => {

@@ -1,12 +1,7 @@
 //! Threads of a node: one job after the other, beside the driver loop.
 
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::{
-    fs,
-    thread::{self, Inbox, Outbox, Thread},
-};
-
-use crate::data_dir::disk_space::DiskSpaceGuard;
+use kotoba_runtime::thread::{self, Inbox, Outbox, Thread};
 
 /// Sends jobs to a thread, which does them in order.
 #[derive(Debug)]
@@ -26,34 +21,22 @@ impl<J: Send + 'static> Worker<J> {
         work: impl FnMut(J) -> bool + Send + 'static,
         died: impl FnOnce(&'static str) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (jobs, arriving) = thread::channel(name);
-        let thread = thread::spawn(name, async move {
-            let _obituary = Obituary { name, died: Some(died) };
-            run(arriving, work).await;
-        })?;
-        Ok(Self { jobs, thread })
+        Self::start_loop(name, |arriving| run(arriving, work), died)
     }
 
-    /// The same, where every job has to pass a gate first, and none fails because too many files are open.
+    /// The same, for a thread that receives its jobs itself, and so can wait within one.
     ///
     /// # Errors
     /// Where the operating system has no thread left.
-    pub(crate) fn start_behind<F: Fn(bool) + Send + 'static, B: Fn() -> bool + Send + 'static>(
-        mut gate: DiskSpaceGuard<F, B>,
+    pub(crate) fn start_loop<F: Future<Output = ()> + Send>(
         name: &'static str,
-        mut work: impl FnMut(J) -> bool + Send + 'static,
+        serve: impl FnOnce(Inbox<J>) -> F + Send + 'static,
         died: impl FnOnce(&'static str) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (jobs, mut arriving) = thread::channel(name);
+        let (jobs, arriving) = thread::channel(name);
         let thread = thread::spawn(name, async move {
             let _obituary = Obituary { name, died: Some(died) };
-            fs::never_give_up();
-            while let Some(job) = arriving.recv().await {
-                gate.pass().await;
-                if !work(job) {
-                    return;
-                }
-            }
+            serve(arriving).await;
         })?;
         Ok(Self { jobs, thread })
     }

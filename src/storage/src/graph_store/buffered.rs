@@ -325,6 +325,11 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
         self.below.persist()
     }
 
+    fn try_persist(&self) -> Result<bool, StoreError> {
+        self.flush_all()?;
+        self.below.try_persist()
+    }
+
     fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
         self.flush_all()?;
         self.below.begin_persist(all)

@@ -54,7 +54,7 @@ pub enum StoreError {
         /// What the engine said.
         cause: String,
     },
-    /// The disk is full. The engine below takes no more until the node is started again with room.
+    /// The disk is full. Unless [`GraphStore::is_full`] says that the rows wait for room, the store must be reopened.
     #[error("the graph store failed to {action}: the disk is full; start the node again when there is room")]
     Full {
         /// What was being done.
@@ -194,6 +194,15 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
     /// # Errors
     /// Where the disk fails. It must not be retried: what is on disk is unknown from then on.
     fn persist(&self) -> Result<(), StoreError>;
+
+    /// Like [`GraphStore::persist`], but returns false if the rows wait in memory for room on the disk. It may then be retried.
+    ///
+    /// # Errors
+    /// Like [`GraphStore::persist`].
+    #[doc(hidden)]
+    fn try_persist(&self) -> Result<bool, StoreError> {
+        self.persist().map(|()| true)
+    }
 
     /// Removes everything that is kept of a group, whose next row begins it anew. A crash leaves all of it, nothing,
     /// or, unless the store says otherwise, a part that lacks its smallest keys.

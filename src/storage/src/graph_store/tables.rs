@@ -165,6 +165,13 @@ impl GraphStore for TablesStore {
         Ok(self.0.persist()?)
     }
 
+    fn try_persist(&self) -> Result<bool, StoreError> {
+        match self.0.persist() {
+            Err(tables::Error::Full { .. }) => Ok(false),
+            persisted => Ok(persisted.map(|()| true)?),
+        }
+    }
+
     fn begin_persist(&self, all: bool) -> Result<Persisting, StoreError> {
         if all {
             self.0.begin_persist();

@@ -7,8 +7,8 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    mem::take,
-    path::PathBuf,
+    mem::{replace, take},
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -19,6 +19,7 @@ use kotoba_consensus::{
 };
 use kotoba_graph::{SharedLiveNodes, VerifyId, seal::Seal, snapshot::ImportError};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::{fs, thread::Inbox};
 use kotoba_storage::{
     graph_store::{GraphStore, StoreError},
     wal::Entry,
@@ -30,7 +31,10 @@ use super::{
     map_file::MapFile,
     views::{BACKGROUND, KeptViews},
 };
-use crate::handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared};
+use crate::{
+    data_dir::disk_space::DiskSpaceGuard,
+    handle::{Applied, AppliedOutcome, ProposalResult, RequestError, Responder, Shared},
+};
 
 /// Something for the applier to do. Jobs are done in order.
 #[derive(Debug)]
@@ -147,6 +151,7 @@ pub(crate) struct Applier<S: GraphStore> {
     map_file: MapFile,
     views: Arc<KeptViews<S::View>>,
     shared: Arc<Shared>,
+    guard: DiskSpaceGuard,
     report: Report,
 }
 
@@ -160,6 +165,7 @@ impl<S: GraphStore> Applier<S> {
         map_file: MapFile,
         views: Arc<KeptViews<S::View>>,
         shared: Arc<Shared>,
+        guard: DiskSpaceGuard,
         report: Report,
     ) -> Self {
         Self {
@@ -172,19 +178,31 @@ impl<S: GraphStore> Applier<S> {
             map_file,
             views,
             shared,
+            guard,
             report,
         }
     }
 
+    /// Does jobs until it is stopped. None fails because the disk is full, or too many files are open.
+    pub(crate) async fn serve(mut self, mut jobs: Inbox<Job<S::View>>) {
+        fs::never_give_up();
+        while let Some(job) = jobs.recv().await {
+            self.guard.pass().await;
+            if !self.run(job).await {
+                return;
+            }
+        }
+    }
+
     /// Does one job. Returns whether to go on.
-    pub(crate) fn run(&mut self, job: Job<S::View>) -> bool {
+    async fn run(&mut self, job: Job<S::View>) -> bool {
         match job {
             Job::Apply(portions) => {
                 let waiters = portions.iter().map(|portion| portion.waiters.len()).sum();
                 let (reached, answers) = (Vec::with_capacity(portions.len()), Vec::with_capacity(waiters));
                 let mut done = Done { reached, answers, compared: Vec::new() };
                 for portion in portions {
-                    self.apply(portion, &mut done);
+                    self.apply(portion, &mut done).await;
                     if done.answers.len() >= ANSWERS_TOGETHER {
                         self.report(ApplyEvent::Applied(take(&mut done)));
                     }
@@ -192,16 +210,16 @@ impl<S: GraphStore> Applier<S> {
                 self.report(ApplyEvent::Applied(done));
             }
             Job::Resume { group, applied } => self.applied.insert(group, applied),
-            Job::Found(groups) => self.found(&groups),
-            Job::Install { group, position, file } => self.install(group, position, &file),
+            Job::Found(groups) => self.found(&groups).await,
+            Job::Install { group, position, file } => self.install(group, position, &file).await,
             Job::View { group, to } => (to.0)(self.store.group_view(group)),
-            Job::Forget { group } => self.forget(group),
+            Job::Forget { group } => self.forget(group).await,
             Job::Persist { all } => {
                 self.views.expire();
                 self.begin_persist(all);
             }
             Job::Stop => {
-                self.persist();
+                self.persist_at_stop();
                 return false;
             }
         }
@@ -227,7 +245,27 @@ impl<S: GraphStore> Applier<S> {
         Ok(self.machines.get_mut(&group).expect("inserted just now"))
     }
 
-    fn apply(&mut self, portion: Portion, done: &mut Done) {
+    /// Makes everything durable, and waits for room on the disk if it must.
+    async fn persist(&mut self) -> Result<(), StoreError> {
+        while !self.store.try_persist()? {
+            if !self.guard.wait_for_room().await {
+                return Err(StoreError::Full { action: "write" });
+            }
+        }
+        Ok(())
+    }
+
+    /// Persists the batch whose answers begin at `first`. What was applied before it does not wait for room.
+    async fn persist_batch(&mut self, done: &mut Done, first: &mut usize) -> Result<(), StoreError> {
+        if self.store.try_persist()? {
+            return Ok(());
+        }
+        let answers = done.answers.split_off(take(first));
+        self.report(ApplyEvent::Applied(replace(done, Done { answers, ..Done::default() })));
+        self.persist().await
+    }
+
+    async fn apply(&mut self, portion: Portion, done: &mut Done) {
         let Portion { group, entries, waiters } = portion;
         if self.failed.contains(&group) {
             return abandon(waiters);
@@ -235,14 +273,17 @@ impl<S: GraphStore> Applier<S> {
         let mut rest = entries.as_slice();
         let mut waiters = VecDeque::from(waiters);
         while !rest.is_empty() {
-            let answered = done.answers.len();
-            let applied = self.machine(group).and_then(|machine| {
+            let mut answered = done.answers.len();
+            let mut applied = self.machine(group).and_then(|machine| {
                 let before = machine.level();
                 let applied = machine.apply(rest, |index, outcome| {
                     answer(index, Some(outcome), &mut waiters, &mut done.answers);
                 })?;
                 Ok((applied, Some(machine.level()).filter(|level| *level != before)))
             });
+            if applied.as_ref().is_ok_and(|((_, batch), _)| batch.must_persist) {
+                applied = self.persist_batch(done, &mut answered).await.and(applied);
+            }
             let ((count, batch), raised) = match applied {
                 Ok(applied) => applied,
                 Err(error) => {
@@ -299,10 +340,13 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    fn found(&mut self, groups: &[(GroupId, Position)]) {
-        let digests: Result<Vec<_>, _> =
+    async fn found(&mut self, groups: &[(GroupId, Position)]) {
+        let mut digests: Result<Vec<_>, _> =
             groups.iter().map(|&(group, position)| machine::found(&self.store, group, position)).collect();
-        match digests.and_then(|digests| self.store.persist().map(|()| digests)).map_err(ClusterError::from) {
+        if digests.is_ok() {
+            digests = self.persist().await.and(digests);
+        }
+        match digests.map_err(ClusterError::from) {
             Ok(digests) => groups.iter().zip(digests).for_each(|((group, _), (digest, seal))| {
                 self.report(ApplyEvent::Founded(*group, digest, seal));
             }),
@@ -310,12 +354,20 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    fn install(&mut self, group: GroupId, position: Position, file: &std::path::Path) {
+    async fn import(&mut self, group: GroupId, position: Position, file: &Path) -> Result<(), ImportError> {
+        super::snapshots::import(&self.store, group, position, file)?;
+        if !mutant!(M276) {
+            self.persist().await?;
+        }
+        Ok(fs::remove_file(file)?)
+    }
+
+    async fn install(&mut self, group: GroupId, position: Position, file: &Path) {
         if !mutant!(M277) {
             self.machines.remove(&group);
         }
         self.failed.remove(&group);
-        let installed = super::snapshots::import(&self.store, group, position, file);
+        let installed = self.import(group, position, file).await;
         let opened = installed.and_then(|()| Ok(self.machine(group)?));
         match opened {
             Ok(machine) => {
@@ -337,7 +389,7 @@ impl<S: GraphStore> Applier<S> {
         }
     }
 
-    fn forget(&mut self, group: GroupId) {
+    async fn forget(&mut self, group: GroupId) {
         self.machines.remove(&group);
         self.applied.remove(&group);
         // The next replica of the group must not purge its log by this one's applied index.
@@ -345,7 +397,11 @@ impl<S: GraphStore> Applier<S> {
             reached.retain(|(marked, _)| *marked != group);
         }
         self.failed.remove(&group);
-        match machine::forget(&self.store, group) {
+        let removed = match machine::remove(&self.store, group) {
+            Ok(true) => self.persist().await,
+            removed => removed.map(drop),
+        };
+        match removed {
             Ok(()) => self.report(ApplyEvent::Forgotten(group)),
             Err(error) => self.fail(group, Vec::new(), &error.into()),
         }
@@ -370,7 +426,7 @@ impl<S: GraphStore> Applier<S> {
     }
 
     /// For a node that stops: the next start need not apply again what is on disk.
-    fn persist(&mut self) {
+    fn persist_at_stop(&mut self) {
         match self.store.persist() {
             // The log has it all.
             Ok(()) | Err(StoreError::Full { .. }) => {}
@@ -414,6 +470,8 @@ pub(crate) struct Batch {
     pub(crate) verify: Option<(Index, VerifyId)>,
     /// The meta group's state, where it changed.
     pub(crate) meta: Option<Box<MetaGroup>>,
+    /// Whether the batch must be durable before anybody learns of it.
+    pub(crate) must_persist: bool,
     /// State digest behind the batch.
     pub(crate) digest: u128,
     /// The clock of transactions there.
@@ -422,89 +480,4 @@ pub(crate) struct Batch {
 }
 
 #[cfg(test)]
-mod tests {
-    use kotoba_graph::{
-        self as graph, Command, GraphMachine, RequestId,
-        testing::{Failing, create_node},
-    };
-    use kotoba_storage::{graph_store::MemoryStore, wal::EntryKind};
-
-    use super::*;
-    use crate::{state::first_state::GENESIS, writes::tests::shared};
-
-    #[test]
-    fn entries_behind_those_that_failed_are_not_applied() {
-        let (store, group) = (MemoryStore::new(), GroupId(1));
-        let living = SharedLiveNodes::new(1 << 20);
-        let mut applier = Applier::new(
-            store.clone(),
-            living,
-            MapFile::new("unused".as_ref()),
-            Arc::default(),
-            shared(&["a"]),
-            Box::new(drop),
-        );
-        let apply = |index| {
-            let entry =
-                Entry { index, term: GENESIS.term, kind: EntryKind::Empty, payload: bytes::Bytes::new() };
-            Job::Apply(vec![Portion { group, entries: vec![entry], waiters: Vec::new() }])
-        };
-        let reached = || graph::applied(&store, group).unwrap().unwrap().position.index;
-        // A failure that passes: the state cannot be opened for the first entry, but for the second.
-        applier.run(apply(Index(2)));
-        GraphMachine::create(&store, group, GENESIS).unwrap();
-        applier.run(apply(Index(3)));
-        assert_eq!(reached(), GENESIS.index);
-        // The next replica in this place is served.
-        applier.run(Job::Forget { group });
-        GraphMachine::create(&store, group, GENESIS).unwrap();
-        applier.run(apply(Index(2)));
-        assert_eq!(reached(), Index(2));
-        // Nor does a machine pass over entries that were lost without a failure.
-        applier.run(apply(Index(4)));
-        assert_eq!(reached(), Index(2));
-    }
-
-    #[test]
-    fn outcomes_are_unknown_where_the_store_refuses_their_batch() {
-        let (store, group) = (MemoryStore::new(), GroupId(1));
-        GraphMachine::create(&store, group, GENESIS).unwrap();
-        let report = Box::new(|event| {
-            if let ApplyEvent::Applied(done) = event {
-                done.answer();
-            }
-        });
-        let (store, living) = (Failing::after(&store, 1), SharedLiveNodes::new(1 << 20));
-        let mut applier = Applier::new(
-            store,
-            living,
-            MapFile::new("unused".as_ref()),
-            Arc::default(),
-            shared(&["a"]),
-            report,
-        );
-        let (to, mut answers) = tokio::sync::mpsc::unbounded_channel();
-        let entry = |index: u64| {
-            let command =
-                Command::execute("client", RequestId(index), RequestId(0), create_node(&index.to_string()));
-            let payload = command.unwrap().encode();
-            Entry { index: Index(index), term: GENESIS.term, kind: EntryKind::Normal, payload }
-        };
-        let portion = |indexes: [u64; 2]| Portion {
-            group,
-            entries: indexes.map(entry).into(),
-            waiters: indexes.map(|index| (Index(index), Responder::Many(index, to.clone()))).into(),
-        };
-        // The store takes the first and refuses the second.
-        applier.run(Job::Apply([[2, 3], [4, 5], [6, 7]].map(portion).into()));
-        let (mut applied, mut unknown) = (BTreeSet::new(), BTreeSet::new());
-        while let Ok((index, result)) = answers.try_recv() {
-            match result {
-                Ok(_) => applied.insert(index),
-                Err(RequestError::OutcomeUnknown) => unknown.insert(index),
-                Err(error) => panic!("{error:?}"),
-            };
-        }
-        assert_eq!((applied, unknown), ([2, 3].into(), [4, 5, 6, 7].into()));
-    }
-}
+mod tests;
