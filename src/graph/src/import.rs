@@ -66,11 +66,12 @@ impl Applying<'_> {
             return Ok(Outcome::Refused);
         }
         let (mut new, mut seen) = (Vec::with_capacity(entry.blocks.len()), HashSet::default());
+        let mut targets = HashSet::default();
         for &block in &entry.blocks {
             let cid = Cid::of(block);
             let (key, edge) = match decode_storable(block) {
                 Ok(Block::Node(_)) => (rows::node_key(self.group, cid), None),
-                Ok(Block::Edge(edge)) if self.can_connect(&edge)? => {
+                Ok(Block::Edge(edge)) if self.can_connect(&edge, &mut targets)? => {
                     (rows::out_key(self.group, edge.source, &edge.label, cid), Some(edge))
                 }
                 _ => return Ok(Outcome::Refused),
@@ -111,7 +112,13 @@ impl Applying<'_> {
         Ok(Outcome::Imported(created, self.clock))
     }
 
-    fn can_connect(&mut self, edge: &EdgeBlock) -> Result<bool, StoreError> {
-        Ok(self.check_endpoints(edge)? == Ok(edge.source_generation))
+    /// `targets` are those that the entry's earlier edges have had checked.
+    fn can_connect(
+        &mut self,
+        edge: &EdgeBlock,
+        targets: &mut HashSet<(Cid, u64)>,
+    ) -> Result<bool, StoreError> {
+        Ok(self.check_source(edge)? == Ok(edge.source_generation)
+            && (!targets.insert((edge.target, edge.target_generation.0)) || self.check_target(edge)?.is_ok()))
     }
 }

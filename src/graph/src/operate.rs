@@ -196,8 +196,16 @@ impl Applying<'_> {
 
     /// Checks what this partition knows of a new edge's endpoints. Returns the generation of its source.
     pub(crate) fn check_endpoints(&mut self, edge: &EdgeBlock) -> Refusable<Generation> {
+        let generation = permit!(self.check_source(edge));
+        Ok(self.check_target(edge)?.map(|()| generation))
+    }
+
+    pub(crate) fn check_source(&mut self, edge: &EdgeBlock) -> Refusable<Generation> {
         permit!(self.is_node_free(edge.source));
-        let generation = permit!(self.life_of(edge.source));
+        self.life_of(edge.source)
+    }
+
+    pub(crate) fn check_target(&mut self, edge: &EdgeBlock) -> Refusable<()> {
         if edge.target_generation == Generation::NONE {
             return Ok(Err(GraphError::EndpointMissing { cid: edge.target }));
         }
@@ -212,7 +220,7 @@ impl Applying<'_> {
         {
             return Ok(Err(GraphError::EndpointDeleted { cid: edge.target }));
         }
-        Ok(Ok(generation))
+        Ok(Ok(()))
     }
 
     fn create_edge(&mut self, mut edge: EdgeBlock, marks: &Marks) -> Refusable<Done> {

@@ -13,7 +13,7 @@ use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
 use super::{
     IN_FLIGHT,
     load::{Load, Record},
-    notes::subject,
+    spill_map::key_hash,
     spools::Spools,
 };
 use crate::{
@@ -45,7 +45,7 @@ pub(super) async fn check(
         if *count == SAMPLE {
             continue;
         }
-        let known = load.sink.named.get(subject(record.name.as_bytes()))?.unwrap_or_default();
+        let known = load.sink.named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
         if let Some((there, _)) = known.there.filter(|(there, _)| known.new != Some(*there)) {
             *count += 1;
             samples.push((record, Cid::from_digest(there)));

@@ -11,7 +11,7 @@ use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{Kind, Value};
 use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
 
-use super::{IN_FLIGHT, collisions::key_columns, load::Load, notes::subject, spools::Spools};
+use super::{IN_FLIGHT, collisions::key_columns, load::Load, spill_map::key_hash, spools::Spools};
 use crate::entity::marks_of;
 
 /// Partitions that are sampled, the nodes of each, and the nodes of the files that tell their key columns.
@@ -47,7 +47,7 @@ pub(super) async fn warn(
                 Some(Value::Int(number)) => number.to_string(),
                 _ => continue,
             };
-            let named = load.sink.named.get(subject(key.as_bytes()))?;
+            let named = load.sink.named.get(key_hash(key.as_bytes()))?;
             if named.is_some_and(|named| named.new.is_some() && named.there.is_none())
                 && marks_of(client, &node, ReadFrom::default()).await?.labels.contains(label)
             {

@@ -8,8 +8,8 @@ use kotoba_storage::sort::{SortLimits, Sorted, Sorter};
 
 use super::{
     load::{Ends, Record},
-    notes::{Subject, subject},
     parallel::ParallelEdges,
+    spill_map::{KeyHash, key_hash},
 };
 use crate::files::no_room;
 
@@ -33,11 +33,11 @@ impl EdgeSpool {
         self.count
     }
 
-    pub(super) fn push(&mut self, target: Subject, edge: &Record<Ends>) -> Result<(), ClusterError> {
+    pub(super) fn push(&mut self, target: KeyHash, edge: &Record<Ends>) -> Result<(), ClusterError> {
         let mut bytes = postcard::to_extend(&(&edge.name, &edge.marks.types), Vec::with_capacity(256))
             .map_err(no_room)?;
         bytes.extend_from_slice(&edge.block);
-        let key: [&[u8]; 2] = [&target[..8], &subject(&bytes)];
+        let key: [&[u8]; 2] = [&target[..8], &key_hash(&bytes)];
         bytes.clear();
         self.count += 1;
         let sorter = self.sorter.as_mut().expect("all edges are written before any is read");
@@ -56,7 +56,7 @@ impl EdgeSpool {
         let (mut parallel, mut last) = (ParallelEdges::default(), None);
         Ok(std::iter::from_fn(move || {
             let (key, record) = sorted.peek()?;
-            let (content, edge): (Subject, _) =
+            let (content, edge): (KeyHash, _) =
                 (*key.last_chunk()?, postcard::from_bytes::<Record<Ends>>(record));
             if last.replace(content) != Some(content) {
                 parallel = ParallelEdges::default();

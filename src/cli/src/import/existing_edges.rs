@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     IN_FLIGHT,
     load::{Ends, Record},
-    notes::{Notes, Subject, subject},
+    spill_map::{KeyHash, SpillMap, key_hash},
     spools::{Named, Spools},
 };
 use crate::{connect::cid, files::spool::Spool, progress::Count};
@@ -54,24 +54,24 @@ enum Group<'g> {
 }
 
 impl Group<'_> {
-    fn subject(&self) -> Subject {
-        subject(&postcard::to_allocvec(self).expect("plain data always encodes"))
+    fn key_hash(&self) -> KeyHash {
+        key_hash(&postcard::to_allocvec(self).expect("plain data always encodes"))
     }
 }
 
 /// The join keys of one edge.
-struct Subjects {
-    key: Option<Subject>,
-    identity: Subject,
-    restored: Subject,
-    unkeyed: Subject,
+struct KeyHashes {
+    key: Option<KeyHash>,
+    identity: KeyHash,
+    restored: KeyHash,
+    unkeyed: KeyHash,
 }
 
-impl Subjects {
+impl KeyHashes {
     fn of(mut edge: EdgeBlock, marks: &Marks) -> Result<Self, ClusterError> {
         let (source, target) = (edge.source.digest(), edge.target.digest());
-        let key = user_key(marks).map(|key| Group::Key(source, &edge.label, target, key).subject());
-        let identity = Group::Identity(Cid::of(&edge.encode_with(marks)?).digest()).subject();
+        let key = user_key(marks).map(|key| Group::Key(source, &edge.label, target, key).key_hash());
+        let identity = Group::Identity(Cid::of(&edge.encode_with(marks)?).digest()).key_hash();
         for value in edge.properties.values_mut() {
             if let Some(whole) = whole_float(value) {
                 *value = Value::Int(whole);
@@ -79,7 +79,7 @@ impl Subjects {
         }
         let content = Cid::of(&edge.encode_with(&Marks { edge_key: None, ..marks.clone() })?);
         let (restored, unkeyed) =
-            (Group::Restored(content.digest()).subject(), Group::Unkeyed(content.digest()).subject());
+            (Group::Restored(content.digest()).key_hash(), Group::Unkeyed(content.digest()).key_hash());
         Ok(Self { key, identity, restored, unkeyed })
     }
 }
@@ -118,9 +118,10 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn of(record: &Record<Ends>, named: &Notes<Named>) -> Result<Option<Self>, ClusterError> {
-        let there =
-            |name: &str| named.get(subject(name.as_bytes())).map(|known| known.and_then(|known| known.there));
+    fn of(record: &Record<Ends>, named: &SpillMap<Named>) -> Result<Option<Self>, ClusterError> {
+        let there = |name: &str| {
+            named.get(key_hash(name.as_bytes())).map(|known| known.and_then(|known| known.there))
+        };
         let Some((from, to)) = there(&record.name.from)?.zip(there(&record.name.to)?) else {
             return Ok(None);
         };
@@ -167,7 +168,7 @@ impl Sample {
 type Candidates<'c> = &'c mut (dyn Iterator<Item = Result<Candidate, ClusterError>> + Send);
 
 #[derive(Default)]
-pub(super) struct ExistingEdges(Notes<Matches>);
+pub(super) struct ExistingEdges(SpillMap<Matches>);
 
 impl ExistingEdges {
     /// `None` if the cluster has none.
@@ -232,23 +233,23 @@ impl ExistingEdges {
             progress.one_more();
             let Candidate { reason, edge, marks } = candidate?;
             if reason == Reason::None {
-                found.count_in_files(Subjects::of(edge, &marks)?.identity, false)?;
+                found.count_in_files(KeyHashes::of(edge, &marks)?.identity, false)?;
                 continue;
             }
             let (source, label, has_key) = (edge.source.digest(), edge.label.as_str(), reason == Reason::Key);
-            if found.count_in_files(Group::Source(source, label).subject(), has_key)? == 1 {
+            if found.count_in_files(Group::Source(source, label).key_hash(), has_key)? == 1 {
                 sources.push(&(*source, label.to_owned()))?;
             }
-            found.count_in_files(Group::Pair(source, label, edge.target.digest()).subject(), has_key)?;
+            found.count_in_files(Group::Pair(source, label, edge.target.digest()).key_hash(), has_key)?;
             let is_revived = has_revived_end(&edge);
-            let Subjects { key, identity, restored, unkeyed } = Subjects::of(edge, &marks)?;
+            let KeyHashes { key, identity, restored, unkeyed } = KeyHashes::of(edge, &marks)?;
             let by_content = [
                 (!has_key || is_revived).then_some(identity),
                 is_revived.then_some(restored),
                 (!has_key).then_some(unkeyed),
             ];
-            for subject in by_content.into_iter().chain([key]).flatten() {
-                found.count_in_files(subject, has_key)?;
+            for hash in by_content.into_iter().chain([key]).flatten() {
+                found.count_in_files(hash, has_key)?;
             }
         }
         let (mut sources, mut progress) =
@@ -258,22 +259,22 @@ impl ExistingEdges {
             progress.add(next.len());
             let edges = stream::iter(next)
                 .map(|(source, label)| found.edges_of(client, Cid::from_digest(source), label, partitions));
-            for (subject, edge) in edges.buffer_unordered(IN_FLIGHT).try_concat().await? {
-                if let Some(before) = found.0.get(subject)? {
+            for (hash, edge) in edges.buffer_unordered(IN_FLIGHT).try_concat().await? {
+                if let Some(before) = found.0.get(hash)? {
                     has_any = true;
                     let in_cluster = before.in_cluster + 1;
-                    found.0.set(subject, Matches { in_cluster, edge: *edge.digest(), ..before })?;
+                    found.0.set(hash, Matches { in_cluster, edge: *edge.digest(), ..before })?;
                 }
             }
         }
         Ok(has_any.then_some(found))
     }
 
-    fn count_in_files(&mut self, subject: Subject, has_key: bool) -> Result<u32, ClusterError> {
-        let before = self.0.get(subject)?.unwrap_or_default();
+    fn count_in_files(&mut self, hash: KeyHash, has_key: bool) -> Result<u32, ClusterError> {
+        let before = self.0.get(hash)?.unwrap_or_default();
         let in_files = before.in_files.saturating_add(1);
         self.0
-            .set(subject, Matches { in_files, has_keys: before.has_keys || has_key, ..before })
+            .set(hash, Matches { in_files, has_keys: before.has_keys || has_key, ..before })
             .map(|()| in_files)
     }
 
@@ -284,7 +285,7 @@ impl ExistingEdges {
         source: Cid,
         label: String,
         partitions: u32,
-    ) -> Result<Vec<(Subject, Cid)>, ClusterError> {
+    ) -> Result<Vec<(KeyHash, Cid)>, ClusterError> {
         let from =
             ReadFrom { partition: Some(partition_of(&source.to_bytes(), partitions)), ..ReadFrom::default() };
         let mut edges = Vec::new();
@@ -292,11 +293,11 @@ impl ExistingEdges {
             client.neighbors(&source.to_string(), v1::Direction::Out, &label, from.clone()).await?
         {
             let (target, id) = (cid(&neighbor.node)?, cid(&neighbor.edge)?);
-            let Some(pair) = self.0.get(Group::Pair(source.digest(), &label, target.digest()).subject())?
+            let Some(pair) = self.0.get(Group::Pair(source.digest(), &label, target.digest()).key_hash())?
             else {
                 continue;
             };
-            let identity = Group::Identity(id.digest()).subject();
+            let identity = Group::Identity(id.digest()).key_hash();
             let is_exact = self.0.get(identity)?.is_some();
             if is_exact && !pair.has_keys {
                 edges.push((identity, id));
@@ -306,7 +307,7 @@ impl ExistingEdges {
             let Some(first) = client.block(&neighbor.edge, from.clone()).await? else { continue };
             let Ok((Block::Edge(edge), marks)) = Block::decode_with_marks(&first) else { continue };
             let is_restored = numeric_id::in_block(&first).is_some() && has_revived_end(&edge);
-            let Subjects { key, restored, unkeyed, .. } = Subjects::of(edge, &marks)?;
+            let KeyHashes { key, restored, unkeyed, .. } = KeyHashes::of(edge, &marks)?;
             let equal = if is_restored { Some(restored) } else { key.is_none().then_some(unkeyed) };
             edges.extend(
                 key.into_iter().chain(if is_exact { Some(identity) } else { equal }).map(|it| (it, id)),
@@ -319,7 +320,7 @@ impl ExistingEdges {
     pub(super) fn take(
         &mut self,
         record: &Record<Ends>,
-        named: &Notes<Named>,
+        named: &SpillMap<Named>,
     ) -> Result<Option<Existing>, ClusterError> {
         Candidate::of(record, named)?
             .filter(|candidate| candidate.reason != Reason::None)
@@ -330,8 +331,8 @@ impl ExistingEdges {
         &mut self,
         Candidate { edge, marks, .. }: Candidate,
     ) -> Result<Option<Existing>, ClusterError> {
-        let Subjects { key, identity, restored, unkeyed } = Subjects::of(edge, &marks)?;
-        let matches = |subject| self.0.get(subject).map(Option::unwrap_or_default);
+        let KeyHashes { key, identity, restored, unkeyed } = KeyHashes::of(edge, &marks)?;
+        let matches = |hash| self.0.get(hash).map(Option::unwrap_or_default);
         if let Some(keyed) = key.map(matches).transpose()?.filter(|keyed| keyed.in_cluster > 0) {
             let is_unique = keyed.in_files == 1 && keyed.in_cluster == 1;
             return Ok(is_unique.then_some(Existing::Keyed(Cid::from_digest(keyed.edge))));

@@ -17,7 +17,10 @@ use kotoba_rpc::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::rejects::Rejects;
+use super::{
+    rejects::Rejects,
+    spill_map::{KeyHash, key_hash},
+};
 use crate::{
     files::{at, no_room, text::Text, wrong},
     output,
@@ -65,6 +68,13 @@ pub(super) struct Ends {
     pub(super) label: String,
     pub(super) from: String,
     pub(super) to: String,
+}
+
+impl Ends {
+    /// Of the source's name and the target's.
+    pub(super) fn hashes(&self) -> [KeyHash; 2] {
+        [&self.from, &self.to].map(|name| key_hash(name.as_bytes()))
+    }
 }
 
 /// A node with its key, or an edge with its ends.

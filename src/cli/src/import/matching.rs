@@ -15,7 +15,7 @@ use kotoba_rpc::error::ClusterError;
 use super::{
     IN_FLIGHT,
     load::{Load, missing_node},
-    notes::{Notes, subject},
+    spill_map::{SpillMap, key_hash},
     spools::{Named, Spools},
 };
 use crate::{connect::cid, files::at, names::shared_key, progress::Count};
@@ -76,12 +76,12 @@ pub(super) async fn find(
 }
 
 /// Returns whether the files name the node.
-fn note(named: &mut Notes<Named>, node: &v1::Entity) -> Result<bool, ClusterError> {
+fn note(named: &mut SpillMap<Named>, node: &v1::Entity) -> Result<bool, ClusterError> {
     if node.deleted || node.kind != Kind::Node.name() {
         return Ok(false);
     }
     let mut is_named = false;
-    for name in [&node.key, &node.cid].map(|name| subject(name.as_bytes())) {
+    for name in [&node.key, &node.cid].map(|name| key_hash(name.as_bytes())) {
         let Some(mut known) = named.get(name)? else { continue };
         is_named = true;
         let identity = *cid(&node.cid)?.digest();
@@ -103,8 +103,8 @@ pub(super) fn check(load: &mut Load<Spools>, may_lack: bool) -> Result<(), Clust
     }
     // An edge may name a node of the files by the CID that it is going to have.
     for node in load.sink.nodes.read()? {
-        let known = load.sink.named.get(subject(node?.name.as_bytes()))?.unwrap_or_default();
-        let Some(name) = known.new.map(|new| subject(Cid::from_digest(new).to_string().as_bytes())) else {
+        let known = load.sink.named.get(key_hash(node?.name.as_bytes()))?.unwrap_or_default();
+        let Some(name) = known.new.map(|new| key_hash(Cid::from_digest(new).to_string().as_bytes())) else {
             continue;
         };
         if load.sink.named.get(name)?.is_some_and(|alias| alias.cid().is_none()) {
@@ -119,7 +119,7 @@ fn each_is_known(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterE
     for name in load.sink.names.read()? {
         progress.one_more();
         let (place, name) = name?;
-        let known = load.sink.named.get(subject(name.as_bytes()))?.unwrap_or_default();
+        let known = load.sink.named.get(key_hash(name.as_bytes()))?.unwrap_or_default();
         let error = match known.cid() {
             Some(one) if known.is_shared => shared_key(&name, &one.to_string()),
             None if !may_lack => missing_node(&name, "the files or in the cluster"),

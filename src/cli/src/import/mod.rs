@@ -17,12 +17,12 @@ mod formats;
 pub(super) mod fuzzing;
 mod load;
 mod matching;
-mod notes;
 mod offline;
 mod pages;
 mod parallel;
 mod rejects;
 mod script;
+mod spill_map;
 mod spools;
 mod steps;
 #[cfg(test)]
@@ -47,8 +47,8 @@ use self::{
     args::{Missing, Options},
     existing_edges::{Existing, ExistingEdges},
     load::{END_MISSING, Ends, Files, Load, Skipped},
-    notes::subject,
     rejects::Rejects,
+    spill_map::key_hash,
     spools::Spools,
     steps::{Cluster, Step, Steps},
 };
@@ -184,7 +184,7 @@ pub(super) async fn import_text(
     let report = import(client, &mut load, &options).await?;
     for name in load.sink.names.read()? {
         let (_, name) = name?;
-        let cid = load.sink.named.get(subject(name.as_bytes()))?.and_then(|known| known.cid());
+        let cid = load.sink.named.get(key_hash(name.as_bytes()))?.and_then(|known| known.cid());
         nodes.extend(cid.map(|cid| (name, cid)));
     }
     nodes.sort_unstable();
@@ -228,8 +228,8 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         .chain(implied.read()?.map(|node| Step::of_node(node?, true, named)))
         .filter_map(Result::transpose);
     let (mut equal_edges, mut left_out) = (0, edge_spool::sorter());
-    let edge_steps = edges.read()?.map(|edge| {
-        let edge = edge?;
+    let edge_steps = spools::with_ends(edges.read()?, named).map(|edge| {
+        let (edge, ends) = edge?;
 
         let existing = match existing.as_mut().map_or(Ok(None), |existing| existing.take(&edge, named))? {
             Some(Existing::Equal) => {
@@ -240,7 +240,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             None => None,
         };
         let needs_level = edge.marks.edge_key.is_some() && !cluster.takes_marks;
-        let step = if needs_level { None } else { Step::of_edge(&edge, existing, named)? };
+        let step = if needs_level { None } else { Step::of_edge(&edge, existing, ends)? };
         if step.is_none() {
             let record = postcard::to_allocvec(&(edge.place, edge.name, needs_level)).map_err(no_room)?;
             left_out.push(&[&edge.place.sort_key()], &[&record]).map_err(no_room)?;

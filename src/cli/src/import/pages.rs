@@ -1,7 +1,7 @@
 //! A hash table in a temporary file, which needs no memory however large it grows.
 //!
-//! The first bits of a subject name its page, so a look-up is one read. When a page overflows, all are split by one more bit.
-//! A page is a list of records, then zeros. A record is its length in one byte, the subject and the value.
+//! The first bits of a hash name its page, so a look-up is one read. When a page overflows, all are split by one more bit.
+//! A page is a list of records, then zeros. A record is its length in one byte, the hash and the value.
 
 use std::{
     fs::File,
@@ -9,10 +9,10 @@ use std::{
     os::unix::fs::FileExt as _,
 };
 
-use super::notes::Subject;
+use super::spill_map::KeyHash;
 
 const PAGE_BYTES: usize = 4096;
-const HEAD_BYTES: usize = 1 + size_of::<Subject>();
+const HEAD_BYTES: usize = 1 + size_of::<KeyHash>();
 
 type Page = [u8; PAGE_BYTES];
 
@@ -29,25 +29,25 @@ impl Pages {
         Ok(Self { file, bits: 0 })
     }
 
-    pub(super) fn get<T>(&self, subject: Subject, read: impl FnOnce(&[u8]) -> T) -> io::Result<Option<T>> {
+    pub(super) fn get<T>(&self, hash: KeyHash, read: impl FnOnce(&[u8]) -> T) -> io::Result<Option<T>> {
         let mut page = [0; PAGE_BYTES];
-        self.read(number_of(subject, self.bits), &mut page)?;
-        Ok(records(&page).find(|(its, _)| *its == subject).map(|(_, value)| read(value)))
+        self.read(number_of(hash, self.bits), &mut page)?;
+        Ok(records(&page).find(|(its, _)| *its == hash).map(|(_, value)| read(value)))
     }
 
-    /// Sets values of different subjects, which come in ascending order: each page is written once.
-    pub(super) fn set(&mut self, mut values: impl Iterator<Item = (Subject, Vec<u8>)>) -> io::Result<()> {
+    /// Sets values of different hashes, which come in ascending order: each page is written once.
+    pub(super) fn set(&mut self, mut values: impl Iterator<Item = (KeyHash, Vec<u8>)>) -> io::Result<()> {
         let (mut waiting, mut old) = (Vec::new(), [0; PAGE_BYTES]);
         loop {
             // More than a page can hold.
             waiting.extend(values.by_ref().take(PAGE_BYTES / HEAD_BYTES + 1 - waiting.len()));
             let Some((first, _)) = waiting.first() else { return Ok(()) };
             let number = number_of(*first, self.bits);
-            let count = waiting.partition_point(|(subject, _)| number_of(*subject, self.bits) == number);
+            let count = waiting.partition_point(|(hash, _)| number_of(*hash, self.bits) == number);
             let new = &waiting[..count];
             self.read(number, &mut old)?;
-            let kept = records(&old).filter(|(its, _)| new.iter().all(|(subject, _)| subject != its));
-            match page_of(kept.chain(new.iter().map(|(subject, value)| (*subject, &value[..])))) {
+            let kept = records(&old).filter(|(its, _)| new.iter().all(|(hash, _)| hash != its));
+            match page_of(kept.chain(new.iter().map(|(hash, value)| (*hash, &value[..])))) {
                 Some(page) => {
                     self.file.write_all_at(&page, number * PAGE_BYTES as u64)?;
                     waiting.drain(..count);
@@ -62,7 +62,7 @@ impl Pages {
         let mut whole = [0; PAGE_BYTES];
         for number in 0..1 << bits {
             self.read(number / 2, &mut whole)?;
-            let half = records(&whole).filter(|(subject, _)| number_of(*subject, bits) == number);
+            let half = records(&whole).filter(|(hash, _)| number_of(*hash, bits) == number);
             file.write_all(&page_of(half).expect("a part of a page fits into one"))?;
         }
         *self = Self { file, bits };
@@ -75,25 +75,25 @@ impl Pages {
     }
 }
 
-fn number_of(subject: Subject, bits: u32) -> u64 {
-    u128::from_be_bytes(subject).unbounded_shr(u128::BITS - bits) as u64
+fn number_of(hash: KeyHash, bits: u32) -> u64 {
+    u128::from_be_bytes(hash).unbounded_shr(u128::BITS - bits) as u64
 }
 
-fn records(mut rest: &[u8]) -> impl Iterator<Item = (Subject, &[u8])> {
+fn records(mut rest: &[u8]) -> impl Iterator<Item = (KeyHash, &[u8])> {
     std::iter::from_fn(move || {
         let record = rest.split_off(..usize::from(*rest.first()?))?;
-        record.get(1..)?.split_first_chunk().map(|(subject, value)| (*subject, value))
+        record.get(1..)?.split_first_chunk().map(|(hash, value)| (*hash, value))
     })
 }
 
 /// `None` where they do not fit.
-fn page_of<'a>(records: impl Iterator<Item = (Subject, &'a [u8])>) -> Option<Page> {
+fn page_of<'a>(records: impl Iterator<Item = (KeyHash, &'a [u8])>) -> Option<Page> {
     let mut page = [0; PAGE_BYTES];
     let mut rest = &mut page[..];
-    for (subject, value) in records {
+    for (hash, value) in records {
         let record = rest.split_off_mut(..HEAD_BYTES + value.len())?;
-        record[0] = u8::try_from(record.len()).expect("notes are short");
-        record[1..HEAD_BYTES].copy_from_slice(&subject);
+        record[0] = u8::try_from(record.len()).expect("values are short");
+        record[1..HEAD_BYTES].copy_from_slice(&hash);
         record[HEAD_BYTES..].copy_from_slice(value);
     }
     Some(page)
@@ -103,19 +103,19 @@ fn page_of<'a>(records: impl Iterator<Item = (Subject, &'a [u8])>) -> Option<Pag
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{super::notes::subject, *};
+    use super::{super::spill_map::key_hash, *};
 
     #[test]
     fn it_holds_what_a_map_holds_while_values_change_and_pages_split() {
         let (mut pages, mut map) = (Pages::new().unwrap(), BTreeMap::new());
-        let of = |number: usize| subject(&number.to_le_bytes());
+        let of = |number: usize| key_hash(&number.to_le_bytes());
         for (round, step) in [(0, 500), (1, 7), (2, 3), (3, 2)] {
             let value = |number| (of(number), vec![round; number * usize::from(round) % 90]);
             let mut values: BTreeMap<_, _> = (0..3000).step_by(step).map(value).collect();
             pages.set(values.clone().into_iter()).unwrap();
             map.append(&mut values);
-            for subject in (0..3000).map(of) {
-                assert_eq!(pages.get(subject, <[u8]>::to_vec).unwrap().as_ref(), map.get(&subject));
+            for hash in (0..3000).map(of) {
+                assert_eq!(pages.get(hash, <[u8]>::to_vec).unwrap().as_ref(), map.get(&hash));
             }
         }
         assert!((5..=7).contains(&pages.bits), "{}", pages.bits);

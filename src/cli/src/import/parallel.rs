@@ -2,22 +2,22 @@
 
 use kotoba_rpc::error::ClusterError;
 
-use super::notes::{Notes, Subject, subject};
+use super::spill_map::{KeyHash, SpillMap, key_hash};
 
 /// How often each edge came.
 #[derive(Default)]
-pub(super) struct ParallelEdges(Notes<u64>);
+pub(super) struct ParallelEdges(SpillMap<u64>);
 
 impl ParallelEdges {
     /// The key for the next edge that has this content, and this key in its file.
     pub(super) fn distinguish(
         &mut self,
-        content: Subject,
+        content: KeyHash,
         mut key: Option<String>,
     ) -> Result<Option<String>, ClusterError> {
         // A key made here is counted too, since an exported edge in the same files may have it.
         loop {
-            let edge = key.as_ref().map_or(content, |key| subject(&[&content, key.as_bytes()].concat()));
+            let edge = key.as_ref().map_or(content, |key| key_hash(&[&content, key.as_bytes()].concat()));
             let count = self.0.get(edge)?.unwrap_or(0) + 1;
             self.0.set(edge, count)?;
             if count == 1 {

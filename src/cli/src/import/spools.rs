@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     edge_spool::EdgeSpool,
     load::{Ends, NewNode, Place, Record, Sink, duplicate_key},
-    notes::{Notes, Subject, subject},
+    spill_map::{KeyHash, SpillMap, key_hash},
 };
 use crate::files::spool::Spool;
 
@@ -30,6 +30,24 @@ impl Named {
     }
 }
 
+/// Edges whose ends are looked up together.
+const LOOKUP_EDGES: usize = 32;
+
+/// Pairs each edge with what is known of its source and its target.
+pub(super) fn with_ends(
+    mut edges: impl Iterator<Item = Result<Record<Ends>, ClusterError>>,
+    named: &SpillMap<Named>,
+) -> impl Iterator<Item = Result<(Record<Ends>, [Named; 2]), ClusterError>> {
+    let mut next_chunk = move || {
+        let chunk = edges.by_ref().take(LOOKUP_EDGES).collect::<Result<Vec<_>, _>>()?;
+        let known = named.get_many(&Vec::from_iter(chunk.iter().flat_map(|edge| edge.name.hashes())))?;
+        let ends = known.as_chunks().0.iter().map(|ends: &[_; 2]| ends.map(Option::unwrap_or_default));
+        Ok(Vec::from_iter(chunk.into_iter().zip(ends).map(Ok)))
+    };
+    let chunks = std::iter::repeat_with(move || next_chunk().unwrap_or_else(|error| vec![Err(error)]));
+    chunks.take_while(|chunk| !chunk.is_empty()).flatten()
+}
+
 pub(super) struct Spools {
     pub(super) nodes: Spool<Record<String>>,
     /// Nodes that are created unless the files or the cluster have them.
@@ -37,7 +55,7 @@ pub(super) struct Spools {
     pub(super) edges: EdgeSpool,
     /// Every name once, with where it stands first.
     pub(super) names: Spool<(Place, String)>,
-    pub(super) named: Notes<Named>,
+    pub(super) named: SpillMap<Named>,
     /// Whether any name is a CID.
     pub(super) has_cids: bool,
 }
@@ -49,20 +67,20 @@ impl Spools {
             implied: Spool::new()?,
             edges: EdgeSpool::new(),
             names: Spool::new()?,
-            named: Notes::default(),
+            named: SpillMap::default(),
             has_cids: false,
         })
     }
 
     /// Registers a name, if it is new.
-    fn mention(&mut self, place: Place, name: &str) -> Result<Subject, ClusterError> {
-        let subject = subject(name.as_bytes());
-        if !self.named.contains(subject)? {
+    fn mention(&mut self, place: Place, name: &str) -> Result<KeyHash, ClusterError> {
+        let hash = key_hash(name.as_bytes());
+        if !self.named.contains(hash)? {
             self.has_cids |= name.parse::<Cid>().is_ok();
             self.names.push(&(place, name.to_owned()))?;
-            self.named.set(subject, Named::default())?;
+            self.named.set(hash, Named::default())?;
         }
-        Ok(subject)
+        Ok(hash)
     }
 }
 
@@ -84,13 +102,17 @@ impl Sink for Spools {
 
     fn implied(&mut self, NewNode { identity, record, .. }: NewNode) -> Result<(), ClusterError> {
         let named = Named { new: Some(*identity.digest()), is_implied: true, ..Named::default() };
-        self.named.set(subject(record.name.as_bytes()), named)?;
+        self.named.set(key_hash(record.name.as_bytes()), named)?;
         self.implied.push(&record)
     }
 
     fn edge(&mut self, edge: Record<Ends>) -> Result<(), ClusterError> {
-        self.mention(edge.place, &edge.name.from)?;
-        let target = self.mention(edge.place, &edge.name.to)?;
+        let [source, target] = edge.name.hashes();
+        // Both lookups come first, so that their cache misses overlap.
+        if !(self.named.contains(source)? & self.named.contains(target)?) {
+            self.mention(edge.place, &edge.name.from)?;
+            self.mention(edge.place, &edge.name.to)?;
+        }
         self.edges.push(target, &edge)
     }
 }

@@ -23,7 +23,7 @@ use super::{
     IN_FLIGHT, Tally,
     batches::Batcher,
     load::{Content, Ends, Files, Place, Record},
-    notes::{Notes, subject},
+    spill_map::{SpillMap, key_hash},
     spools::Named,
 };
 use crate::{files::at, progress::Progress, properties::to_wire};
@@ -51,9 +51,9 @@ impl Step {
     pub(super) fn of_node(
         record: Record<String>,
         is_implied: bool,
-        named: &Notes<Named>,
+        named: &SpillMap<Named>,
     ) -> Result<Option<Self>, ClusterError> {
-        let known = named.get(subject(record.name.as_bytes()))?.unwrap_or_default();
+        let known = named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
         let is_needed = !is_implied || (known.is_implied && known.there.is_none());
         let Some(node) = known.cid().filter(|_| is_needed) else { return Ok(None) };
         let content = Content { properties: record.properties()?, marks: record.marks };
@@ -70,10 +70,8 @@ impl Step {
     pub(super) fn of_edge(
         record: &Record<Ends>,
         existing: Option<Cid>,
-        named: &Notes<Named>,
+        [from, to]: [Named; 2],
     ) -> Result<Option<Self>, ClusterError> {
-        let known = |name: &str| named.get(subject(name.as_bytes())).map(Option::unwrap_or_default);
-        let (from, to) = (known(&record.name.from)?, known(&record.name.to)?);
         let Some((node, target)) = from.cid().zip(to.cid()) else { return Ok(None) };
         let lives = [from, to].map(|end| end.there.map(|(_, generation)| generation)).into();
         let mut content = Content { properties: record.properties()?, marks: record.marks.clone() };

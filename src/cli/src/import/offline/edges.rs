@@ -18,8 +18,8 @@ use crate::{
     files::{at, no_room},
     import::{
         load::{Ends, Files, Place, Record, check_key},
-        notes::{Subject, subject},
         parallel::ParallelEdges,
+        spill_map::{KeyHash, key_hash},
     },
     progress::Progress,
 };
@@ -85,7 +85,7 @@ impl Edges {
         let head = encode(&(occurrence, Content { from, to, label, types: &edge.marks.types }));
         self.count += 1;
         self.names_cids = self.names_cids || [from, to].iter().any(|name| name.parse::<Cid>().is_ok());
-        self.by_source.push(&[&subject(from.as_bytes())], &[&head, &edge.block]).map_err(unsortable)
+        self.by_source.push(&[&key_hash(from.as_bytes())], &[&head, &edge.block]).map_err(unsortable)
     }
 
     /// Writes the edges whose ends have nodes. Returns their number, and the others.
@@ -102,7 +102,7 @@ impl Edges {
         let progress = Progress::new("edges", count - dangling.count);
         let (mut parallel, mut last) = (ParallelEdges::default(), None);
         while let Some((key, record)) = edges.peek() {
-            let ((to, digest), _) = decode::<(Subject, Subject)>(key)?;
+            let ((to, digest), _) = decode::<(KeyHash, KeyHash)>(key)?;
             let ((source, occurrence, content), block) =
                 decode::<(Cid, Occurrence<'_>, Content<'_>)>(record)?;
             if last.replace(digest) != Some(digest) {
@@ -142,7 +142,7 @@ impl Edges {
             let (content, _) = decode::<Content<'_>>(rest)?;
             match names.find(&decode(key)?.0)? {
                 Some(source) => {
-                    let key: [&[u8]; 2] = [&subject(content.to.as_bytes()), &subject(rest)];
+                    let key: [&[u8]; 2] = [&key_hash(content.to.as_bytes()), &key_hash(rest)];
                     by_target.push(&key, &[source.digest(), record]).map_err(unsortable)?;
                 }
                 None => dangling.note(occurrence.place, content.from),

@@ -13,7 +13,7 @@ use crate::{
     import::{
         Tally,
         load::{Files, NewNode, Place, duplicate_key},
-        notes::{Subject, subject},
+        spill_map::{KeyHash, key_hash},
     },
     progress::Progress,
 };
@@ -32,16 +32,16 @@ pub(super) enum Origin {
     Alias,
 }
 
-/// Records `subject · origin` → `place, name, identity · first block`.
+/// Records `hash · origin` → `place, name, identity · first block`.
 pub(super) struct Nodes {
     spill_dir: PathBuf,
     by_name: Sorter,
     count: u64,
     /// Direct-mapped, and empty until an edge implies a node.
-    recent: Vec<Subject>,
+    recent: Vec<KeyHash>,
 }
 
-/// The CIDs of all names. They are looked up in ascending order of their subjects.
+/// The CIDs of all names. They are looked up in ascending order of their hashes.
 pub(super) struct Names(Sorted);
 
 impl Nodes {
@@ -57,9 +57,9 @@ impl Nodes {
     /// Whether this name was asked for a short while ago.
     pub(super) fn is_recent(&mut self, name: &str) -> bool {
         if self.recent.is_empty() {
-            self.recent = vec![Subject::default(); RECENT_NAMES];
+            self.recent = vec![KeyHash::default(); RECENT_NAMES];
         }
-        let name = subject(name.as_bytes());
+        let name = key_hash(name.as_bytes());
         std::mem::replace(&mut self.recent[u128::from_le_bytes(name) as usize % RECENT_NAMES], name) == name
     }
 
@@ -67,7 +67,7 @@ impl Nodes {
         let (name, head) =
             (&node.record.name, encode(&(node.record.place, &node.record.name, node.identity)));
         self.count += 1;
-        let key: [&[u8]; 2] = [&subject(name.as_bytes()), &[origin as u8]];
+        let key: [&[u8]; 2] = [&key_hash(name.as_bytes()), &[origin as u8]];
         self.by_name.push(&key, &[&head, &node.first_block]).map_err(unsortable)
     }
 
@@ -86,7 +86,7 @@ impl Nodes {
         let (mut tally, mut last, mut conflict) = (Tally::default(), None, None::<(Place, String)>);
         while let Some((key, record)) = nodes.peek() {
             let ((place, name, identity), block) = decode::<(Place, &str, Cid)>(record)?;
-            let (named, origin) = decode::<Subject>(key)?;
+            let (named, origin) = decode::<KeyHash>(key)?;
             let is_declared = origin == [Origin::Declared as u8];
             match last.filter(|(last, _)| *last == named) {
                 None => {
@@ -100,7 +100,7 @@ impl Nodes {
                     ))?;
                     names.push(&[key], &[identity.digest()]).map_err(unsortable)?;
                     if has_aliases && is_declared {
-                        let alias = subject(identity.to_string().as_bytes());
+                        let alias = key_hash(identity.to_string().as_bytes());
                         names
                             .push(&[&alias, &[Origin::Alias as u8]], &[identity.digest()])
                             .map_err(unsortable)?;
@@ -122,7 +122,7 @@ impl Nodes {
 }
 
 impl Names {
-    pub(super) fn find(&mut self, name: &Subject) -> Result<Option<Cid>, ClusterError> {
+    pub(super) fn find(&mut self, name: &KeyHash) -> Result<Option<Cid>, ClusterError> {
         while self.0.peek().is_some_and(|(key, _)| key < &name[..]) {
             self.0.advance().map_err(unsortable)?;
         }
@@ -130,7 +130,7 @@ impl Names {
         Ok(found.and_then(|(_, digest)| digest.try_into().ok()).map(Cid::from_digest))
     }
 
-    /// Lets look-ups begin again at the smallest subject.
+    /// Lets look-ups begin again at the smallest hash.
     pub(super) fn rewind(&mut self) -> Result<(), ClusterError> {
         self.0.rewind().map_err(unsortable)
     }

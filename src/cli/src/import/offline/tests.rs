@@ -8,7 +8,7 @@ use kotoba_node::backup::{file_name, inspect};
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::import::{identity_of_node, matching, notes::subject, spools::Spools};
+use crate::import::{identity_of_node, matching, spill_map::key_hash, spools::Spools};
 
 const PARTITIONS: u32 = 3;
 
@@ -19,7 +19,7 @@ fn online(paths: &[PathBuf], options: &Options) -> Result<Entities, ClusterError
     let mut load = formats::read_all(paths, options, Spools::new()?)?;
     matching::check(&mut load, options.missing_nodes == Some(Missing::Skip))?;
     let Spools { names, named, edges, .. } = &mut load.sink;
-    let cid = |name: &str| named.get(subject(name.as_bytes())).unwrap().unwrap().cid();
+    let cid = |name: &str| named.get(key_hash(name.as_bytes())).unwrap().unwrap().cid();
     let (mut entities, mut skipped): Entities =
         (names.read()?.filter_map(|name| cid(&name.unwrap().1)).collect(), 0);
     for edge in edges.read()?.map(Result::unwrap) {
