@@ -51,13 +51,19 @@ async fn a_stop_under_load_fails_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_under_load_fails_no_write() {
+async fn a_removal_under_load_fails_no_write_and_leaves_the_routing_tables() {
     let mut cluster = Cluster::start(4).await;
+    let removed = bolt_address(&cluster, 0).await;
+    let mut bolt = Driver::log_on(&bolt_address(&cluster, 1).await, "", "").unwrap();
     write_through(&mut cluster, async |cluster| {
         cluster.command(&["member", "remove", &cluster.nodes[0].id, "--replicas", "2"]).await;
         cluster.ended(0).await;
     })
     .await;
+    for (seed, is_listed) in [(&*removed, false), ("balancer:7687", true)] {
+        let table = bolt.ask(ROUTE, &[map(&[("address", text(seed))]), vec![0x90], map(&[])]).unwrap();
+        assert_eq!(table.contains(seed), is_listed, "{table}");
+    }
     cluster.finish();
 }
 

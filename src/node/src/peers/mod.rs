@@ -137,6 +137,8 @@ struct Members {
     level: FeatureLevel,
     by_peer: BTreeMap<PeerId, Arc<Member>>,
     gone: BTreeMap<PeerId, Gone>,
+    /// Where the members that have left since this node started served Bolt.
+    former_bolt: BTreeMap<PeerId, String>,
 }
 
 impl Members {
@@ -284,6 +286,8 @@ impl Peers {
             };
             members.by_peer.insert(member.record.peer, member);
         }
+        let bolt = |member: &Member| member.bolt.lock().expect("no holder of this lock panics").clone();
+        members.former_bolt.extend(before.iter().map(|(peer, member)| (*peer, bolt(member))));
         drop(members);
         // Those that are left end here, outside the lock, because their forwards are answered.
         for gone in before.into_values() {
@@ -573,13 +577,16 @@ impl Peers {
         self.member_of(peer).is_some_and(can)
     }
 
-    /// Where a node serves Bolt, this one included, as far as it has said so.
+    /// Where a node serves Bolt, this one and those that have left included, as far as it has said so.
     pub fn bolt_address(&self, peer: PeerId) -> Option<String> {
         let address = if peer == self.0.config.own {
             self.0.config.hello.current().bolt_address
         } else {
-            let member = self.member_of(peer)?;
-            member.bolt.lock().expect("no holder of this lock panics").clone()
+            let members = self.0.members.read().expect("no holder of this lock panics");
+            match members.by_peer.get(&peer) {
+                Some(member) => member.bolt.lock().expect("no holder of this lock panics").clone(),
+                None => members.former_bolt.get(&peer)?.clone(),
+            }
         };
         Some(address).filter(|address| !address.is_empty())
     }

@@ -7,7 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use kotoba_bolt::{Client, Route, RoutingTable};
 use kotoba_consensus::{
-    placement::{Duty, health::Sickness},
+    placement::{Duty, Member, health::Sickness},
     raft::{GroupId, PeerId},
 };
 use kotoba_node::routing::Router;
@@ -115,13 +115,13 @@ pub(super) fn table(
         }
         _ => LIFETIME,
     };
+    let meta = serving.router.routing.meta();
+    let members = meta.members.iter().filter_map(|(peer, member)| address(services, serving, *peer, member));
+    let alias = route.address.as_deref().filter(|given| is_alias(given, members));
     let addresses = |chosen: Vec<&Server>| match route.address.as_deref() {
         // What has led the client to the only node leads it there again, whatever that is called elsewhere.
         Some(given) if serving.transactions.router.is_alone() => vec![given.into()],
-        given => {
-            let alias = given.filter(|given| is_alias(given, &servers));
-            alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect()
-        }
+        _ => alias.into_iter().chain(chosen.iter().map(|server| &*server.address)).map(Arc::from).collect(),
     };
     let [routers, readers, writers] = [routers, readers, writers].map(addresses);
     // A driver files the table under the name in it, which must be the one that it has asked for.
@@ -201,23 +201,25 @@ fn own_sickness(serving: &Serving) -> Option<Sickness> {
     shared.health.borrow().sick.get(&shared.peer).copied()
 }
 
+/// Where drivers reach a member, or have reached one that has left.
+fn address(services: &Services, serving: &Serving, peer: PeerId, member: &Member) -> Option<String> {
+    if peer == serving.router.peer() {
+        return services.bolt_address(serving);
+    }
+    // A tie-breaker is a small machine, far from the data.
+    let advertised = serving.router.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
+    let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
+    if serving.users.exist() { Some(advertised) } else { is_near.then(|| on_loopback(&advertised)) }
+}
+
 fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
     let router = &serving.router;
-    let (meta, has_users) = (router.routing.meta(), serving.users.exist());
+    let meta = router.routing.meta();
     let servers = meta.active().filter_map(|(peer, member)| {
-        let is_own = peer == router.handle.shared.peer;
-        let address = if is_own {
-            services.bolt_address(serving)?
-        } else {
-            // A tie-breaker is a small machine, far from the data.
-            let advertised = router.peers.bolt_address(peer).filter(|_| !peer.is_tie_breaker())?;
-            let is_near = is_loopback(&member.address) || host(&member.address) == host(services.address());
-            if has_users { advertised } else { is_near.then(|| on_loopback(&advertised))? }
-        };
         Some(Server {
             peer,
-            address,
-            is_own,
+            address: address(services, serving, peer, member)?,
+            is_own: peer == router.peer(),
             is_fit: serving.is_fit_for_clients(peer),
             is_connected: router.peers.is_connected(peer),
             is_learner: member.duty == Duty::Learn,
@@ -236,10 +238,10 @@ fn choose(servers: &[Server], own_sickness: Option<Sickness>) -> Vec<&Server> {
 }
 
 /// Drivers tell every node the address that they were given, so that need not be this node's, nor one that lives. Where it is
-/// no node's it is a tunnel's or a balancer's, and may be all the client reaches.
-fn is_alias(given: &str, servers: &[Server]) -> bool {
+/// no present or former member's it is a tunnel's or a balancer's, and may be all the client reaches.
+fn is_alias(given: &str, mut members: impl Iterator<Item = String>) -> bool {
     let plain = |address: &str| address.replace("localhost:", "127.0.0.1:");
-    servers.iter().all(|server| plain(&server.address) != plain(given))
+    members.all(|address| plain(&address) != plain(given))
 }
 
 fn is_loopback(address: &str) -> bool {
@@ -317,11 +319,11 @@ mod tests {
     }
 
     #[test]
-    fn the_address_of_an_unfit_node_is_no_alias() {
-        let servers = cluster(&[true, false]);
+    fn the_address_of_a_member_is_no_alias() {
+        let members = || cluster(&[true, false]).into_iter().map(|server| server.address);
         for given in ["127.0.0.1:1", "127.0.0.1:2", "localhost:2"] {
-            assert!(!is_alias(given, &servers), "{given}");
+            assert!(!is_alias(given, members()), "{given}");
         }
-        assert!(is_alias("tunnel:9", &servers));
+        assert!(is_alias("tunnel:9", members()));
     }
 }
