@@ -61,12 +61,41 @@ impl<M: Message + Default> Decoder for Half<M> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
-        // This shares the buffer, whatever its name says.
-        let bytes = buffer.copy_to_bytes(buffer.remaining());
-        M::decode(bytes).map(Some).map_err(|error| Status::internal(error.to_string()))
+        // Fields are copied. A shared one, such as a small log entry in a cache, would keep the stream's whole buffer alive.
+        let message = M::decode(buffer.chunk());
+        buffer.advance(buffer.remaining());
+        message.map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 
     fn buffer_settings(&self) -> BufferSettings {
         BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use tonic::{Streaming, codegen::tokio_stream::Stream as _};
+
+    use super::*;
+    use crate::v1::Forward;
+
+    #[test]
+    fn a_decoded_field_keeps_no_other_bytes_alive() {
+        let sent = Forward { command: "small".into(), ..Forward::default() };
+        let frame = [&[0, 0, 0, 0, sent.encoded_len() as u8], &sent.encode_to_vec()[..]].concat();
+        let body = String::from_utf8(frame.repeat(2)).unwrap();
+        let mut stream =
+            std::pin::pin!(Streaming::new_request(Half::<Forward>(PhantomData), body, None, None));
+        for _ in 0..2 {
+            let Poll::Ready(Some(Ok(received))) =
+                stream.as_mut().poll_next(&mut Context::from_waker(Waker::noop()))
+            else {
+                panic!("the body has two messages")
+            };
+            assert!(received.command.is_unique());
+            assert_eq!(received, sent);
+        }
     }
 }
