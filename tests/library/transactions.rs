@@ -10,7 +10,8 @@ use std::{
 };
 
 use kotoba_db_cluster::{
-    ClusterConfig, ErrorCode, KotobaCluster, NodeId, Operation, Parameters, ResourceLimits, query::Value,
+    ClusterConfig, ErrorCode, KotobaCluster, NodeId, Operation, Parameters, ResourceLimits,
+    limits::ENTITY_BYTES_MAX, query::Value,
 };
 use tempfile::TempDir;
 
@@ -423,6 +424,29 @@ async fn a_transaction_may_write_more_in_a_partition_than_a_log_entry_holds() {
     assert_eq!(number(&cluster.node(1), "MATCH (p:Page) RETURN sum(size(p.text))").await, 10_000_000);
     rows(&cluster.node(2), "MATCH (p:Page) SET p.i = -p.i").await;
     assert_eq!(number(&cluster.node(0), "MATCH (p:Page) RETURN sum(p.i)").await, -5050);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_entity_beyond_the_size_limit_is_refused() {
+    let cluster = Cluster::with_partitions(3, 1).await;
+    let text = |bytes| Parameters::from([("text".into(), Value::String("x".repeat(bytes).into()))]);
+    rows(&cluster.node(0), "CREATE (:Old)-[:OLD]->()").await;
+    for statement in [
+        "CREATE ({text: $text})",
+        "CREATE ()-[:NEW {text: $text}]->()",
+        "CREATE (n) SET n.text = $text",
+        "MATCH (n:Old) SET n.text = $text",
+        "MATCH ()-[r:OLD]->() SET r.text = $text",
+    ] {
+        let refusal = cluster.node(0).query(statement, text(ENTITY_BYTES_MAX)).await.unwrap_err();
+        assert!(refusal.to_string().contains("4194304 are possible"), "{statement}: {refusal}");
+    }
+    // The largest write has two blocks. Two of the nodes forward it.
+    for node in 0..3 {
+        let statement = "CREATE (n:Large {text: $text}) SET n.i = 1";
+        cluster.node(node).query(statement, text(ENTITY_BYTES_MAX - 256)).await.expect("it commits");
+    }
+    assert_eq!(number(&cluster.node(0), "MATCH (n) RETURN count(n)").await, 5);
 }
 
 /// Eight clients run these statements 12 times each, without retries. Returns the results of the last statements that committed.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::limits::LABEL_BYTES_MAX;
+use kotoba_base::limits::{ENTITY_BYTES_MAX, LABEL_BYTES_MAX};
 use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
@@ -211,26 +211,29 @@ impl Transaction {
             };
             encoded(block.encode_with(&values::marks(labels, types))).map(|block| block.to_vec())
         };
-        let write = |block, then| Some(Write { place, block, then });
+        let write = |block: Vec<u8>, then: Option<Vec<u8>>| {
+            std::iter::once(&block).chain(&then).try_for_each(|block| check_size(block))?;
+            Ok(Some(Write { place, block, then }))
+        };
         match (first, now) {
             // Created and deleted within the transaction.
             (Some(_), None) => Ok(None),
             (Some(first), Some(_)) if is_first && self.write_set.nulls(identity.digest()).is_empty() => {
-                Ok(write(first.to_vec(), None))
+                write(first.to_vec(), None)
             }
             (Some(first), now) => {
                 let base =
                     Base { version: *identity.digest(), generation: Generation::FIRST.0, deleted: false };
-                Ok(write(first.to_vec(), Some(version(base, now)?)))
+                write(first.to_vec(), Some(version(base, now)?))
             }
             (None, now) => {
                 let base = self.write_set.base(identity.digest()).ok_or_else(conflict)?;
                 match (self.write_set.is_revived(identity.digest()), now) {
                     (true, None) => Ok(None),
                     (true, now) => {
-                        Ok(write(version(Base { generation: base.generation + 1, ..base }, now)?, None))
+                        write(version(Base { generation: base.generation + 1, ..base }, now)?, None)
                     }
-                    (false, now) => Ok(write(version(base, now)?, None)),
+                    (false, now) => write(version(base, now)?, None),
                 }
             }
         }
@@ -239,6 +242,18 @@ impl Transaction {
 
 fn encoded(block: Result<Bytes, kotoba_graph::ValueError>) -> Result<Bytes, ClusterError> {
     block.map_err(|error| ClusterError::new(ErrorCode::Statement, error.to_string()))
+}
+
+/// Replicas skip an entry with a larger block without an answer.
+fn check_size(block: &[u8]) -> Result<(), ClusterError> {
+    if block.len() <= ENTITY_BYTES_MAX {
+        return Ok(());
+    }
+    let what = format!(
+        "a node or relationship would have {} bytes, and {ENTITY_BYTES_MAX} are possible",
+        block.len()
+    );
+    Err(ClusterError::new(ErrorCode::TooLarge, what))
 }
 
 pub(crate) fn check_names<'a>(mut names: impl Iterator<Item = &'a Arc<str>>) -> Result<(), ClusterError> {
