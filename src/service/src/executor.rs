@@ -36,6 +36,8 @@ pub(crate) struct Executor {
     /// Those of them that transfer leadership.
     transfers: BTreeSet<Ticket>,
     changes: VecDeque<(Ticket, Verdict)>,
+    /// When changes were first refused because too few voters answer.
+    lacking_quorum: VecDeque<(Ticket, Instant)>,
 }
 
 impl Executor {
@@ -148,13 +150,16 @@ impl<M: ServiceMachine, T> Service<M, T> {
     }
 
     pub(crate) fn on_changed(&mut self, ticket: Ticket, result: Result<(), RequestError>) {
-        use ReconfigurationRefusal::{InProgress, NoCommitInTerm, NoEffect};
+        use ReconfigurationRefusal::{InProgress, LosesQuorum, NoCommitInTerm, NoEffect};
         let is_transfer = self.executor.transfers.remove(&ticket);
         let verdict = match result {
             // This member has stepped down. The next leader tells whether it is the right one.
             Ok(()) if is_transfer => Verdict::Retry(ServiceError::Unknown),
             Ok(()) | Err(RequestError::Membership(NoEffect)) => Verdict::Done(Index::ZERO),
             Err(error @ RequestError::Membership(InProgress | NoCommitInTerm)) => retry(error),
+            Err(error @ RequestError::Membership(LosesQuorum { .. })) if self.may_await_quorum(ticket) => {
+                retry(error)
+            }
             Err(error @ (RequestError::Membership(_) | RequestError::NoSuccessor)) => {
                 Verdict::Failed(ServiceError::Refused(error.to_string()))
             }
@@ -169,6 +174,17 @@ impl<M: ServiceMachine, T> Service<M, T> {
             self.executor.changes.push_front((ticket, verdict.clone()));
         }
         self.respond(ticket, verdict, &[]);
+    }
+
+    /// A new leader has heard only from a majority, so a change waits one election timeout for the others.
+    fn may_await_quorum(&mut self, ticket: Ticket) -> bool {
+        let waiting = &mut self.executor.lacking_quorum;
+        if let Some((_, since)) = waiting.iter().find(|(other, _)| *other == ticket) {
+            return self.clock.since(*since) < self.settings.host.timing.election;
+        }
+        waiting.truncate(CHANGES_KEPT - 1);
+        waiting.push_front((ticket, self.clock));
+        true
     }
 
     fn respond(&mut self, ticket: Ticket, verdict: Verdict, body: &[u8]) {

@@ -138,6 +138,25 @@ async fn three_members_with_tls_become_five_and_refuse_strangers() {
 }
 
 #[tokio::test]
+async fn a_removal_waits_an_election_timeout_for_the_voters_that_would_remain() {
+    let site = Site::new(17_700, 3);
+    let start = async |id| {
+        let mut config = site.config(id);
+        config.settings.host.timing.election = Duration::from_secs(4);
+        Server::start(config.clone(), config.settings.bootstrap(), Sum(0)).await.unwrap()
+    };
+    let (first, _second) = (start(1).await, start(2).await);
+    first.propose("x").await.unwrap();
+    let remove = || first.change(Change::Remove(ReplicaId(2)));
+    assert!(matches!(remove().await, Err(ServiceError::Refused(_))));
+    let (removed, _third) = tokio::join!(remove(), async {
+        sleep(Duration::from_millis(200)).await;
+        start(3).await
+    });
+    removed.unwrap();
+}
+
+#[tokio::test]
 async fn a_survivor_becomes_a_new_cluster_beside_the_old_majority() {
     let site = Site::new(17_200, 3);
     let servers = site.found(&Security::Loopback).await;
