@@ -36,7 +36,7 @@ pub enum HistoryQuery {
     Earliest,
     /// The stored edges of nodes, each up to a generation. The nodes are sorted. From feature level 10, like the following.
     EndedEdges(Vec<(Identity, u64)>),
-    /// Every stored [incarnation](crate::history::lineage) of these edges, in its current version. There is no second page.
+    /// Every stored incarnation of these edges, in its current version. There is no second page.
     Incarnations(Vec<Identity>),
     /// The stored nodes with this key, deleted or not, in their current versions.
     Keyed(String),

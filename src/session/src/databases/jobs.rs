@@ -62,7 +62,7 @@ impl Databases {
         }
     }
 
-    /// [`Self::catch_up`] in a cluster that can have a directory.
+    /// Catches up, in a cluster that can have a directory.
     pub async fn catch_up_if_used(&self) -> Result<(), ClusterError> {
         if self.default.router.has_commit_ids() { Box::pin(self.catch_up()).await } else { Ok(()) }
     }

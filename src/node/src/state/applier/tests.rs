@@ -143,6 +143,7 @@ impl GraphStore for FullDisk {
 const GROUP: GroupId = GroupId(1);
 
 /// Runs a job on a full disk, and then lets `end` free space or stop the node. Returns the events before and after that.
+#[expect(clippy::disallowed_methods, reason = "the applier blocks its thread while it waits")]
 async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonitor)) -> [Vec<String>; 2] {
     let store = FullDisk { store: MemoryStore::new(), has_room: Arc::default() };
     let meta = MetaGroup::new((*shared(&["a"]).meta()).clone(), FeatureLevel::FIRST);
@@ -159,7 +160,6 @@ async fn on_a_full_disk(job: Job<MemoryView>, end: fn(&FullDisk, &DiskSpaceMonit
         };
         to.send(name).unwrap();
     });
-    // The applier blocks its thread while it waits.
     let operator = std::thread::spawn(move || {
         let mut before = Vec::new();
         while before.last().is_none_or(|event| event != "Full true") {
