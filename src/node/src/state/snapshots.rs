@@ -266,12 +266,10 @@ impl SnapshotWorker {
 
     fn store(&self, group: GroupId, ChunkBatch { transfer, position, whole, offset, chunks }: ChunkBatch) {
         let path = self.dir.join(received_name(group, position));
-        if offset == 0 {
-            // One that was begun before is never finished.
-            self.remove(&format!("received-{}-", group.0));
-        }
+        // One that was begun before is never finished. If it cannot be removed, the transfer is repeated.
+        let cleared = if offset == 0 { self.remove(&format!("received-{}-", group.0)) } else { Ok(()) };
         let write = |at, chunk: &Bytes| write_at(&path, at, chunk).map(|()| at + chunk.len() as u64);
-        let length = chunks.iter().try_fold(offset, write).inspect_err(|error| {
+        let length = cleared.and_then(|()| chunks.iter().try_fold(offset, write)).inspect_err(|error| {
             kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
         });
         self.report(match length {
@@ -285,26 +283,23 @@ impl SnapshotWorker {
     fn forget(&mut self, group: GroupId) {
         self.begun.retain(|(begun, _), _| *begun != group);
         for kind in ["built", "received"] {
-            self.remove(&format!("{kind}-{}-", group.0));
+            if let Err(error) = self.remove(&format!("{kind}-{}-", group.0)) {
+                // They cost room and nothing else: their names are of positions that come once.
+                kotoba_runtime::warn!(%group, "snapshots that nobody needs cannot be removed: {error}");
+            }
         }
         self.report(SnapshotEvent::Forgotten(group));
     }
 
     /// Removes files whose names begin so.
-    fn remove(&self, prefix: &str) {
-        let removed = fs::read_dir(&self.dir).and_then(|entries| {
-            for entry in entries {
-                let path = entry?.path();
-                if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)) {
-                    fs::remove_file(path)?;
-                }
+    fn remove(&self, prefix: &str) -> io::Result<()> {
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)) {
+                fs::remove_file(path)?;
             }
-            Ok(())
-        });
-        if let Err(error) = removed {
-            // They cost room and nothing else: their names are of positions that come once.
-            kotoba_runtime::warn!(prefix, "snapshots that nobody needs cannot be removed: {error}");
         }
+        Ok(())
     }
 
     fn read_entries(&self, plan: &ReadPlan, purpose: ReadPurpose) {
