@@ -11,10 +11,10 @@ use kotoba_client::{Client, Completion, Job, Pipeline, PipelineOptions, ReadFrom
 use kotoba_consensus::placement::{PartitionId, partition_of};
 use kotoba_graph::{Properties, Value};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::tasks::JoinSet;
 use serde_json::json;
 use tokio::{
     sync::Semaphore,
-    task::JoinSet,
     time::{Instant, timeout_at},
 };
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kotoba_base::InsertAll as _;
+
 use crate::{Error, Value};
 
 pub(crate) fn failed(message: impl Into<String>) -> Error {
@@ -25,7 +27,7 @@ pub(crate) fn list(items: impl IntoIterator<Item = Value>) -> Value {
 }
 
 pub(crate) fn map<K: Into<Arc<str>>>(entries: impl IntoIterator<Item = (K, Value)>) -> Value {
-    Value::Map(Arc::new(entries.into_iter().map(|(key, value)| (key.into(), value)).collect()))
+    Value::Map(Arc::new(entries.into_iter().map(|(key, value)| (key.into(), value)).insert_all()))
 }
 
 /// The items of a list, none for null, and otherwise the value itself.

@@ -2,30 +2,66 @@
 
 use std::{
     any::Any,
+    marker::PhantomData,
     task::{Context, Poll},
 };
 
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     task::{JoinError, JoinHandle, spawn_blocking},
 };
-
-pub use tokio::task::JoinSet;
 
 /// Runs what takes long where it does not hold up tasks.
 ///
 /// # Errors
 /// Where it panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-    let output = spawn_erased(Box::new(|| Box::new(work()))).await?;
-    Ok(*output.downcast().expect("the output of `work`"))
+    spawn_erased(Box::new(|| Box::new(work()))).await.map(downcast)
 }
 
-type AnyOutput = Box<dyn Any + Send>;
+/// A task's output. With its type erased, tokio's task harness is compiled once, and not for each task.
+pub(super) type AnyOutput = Box<dyn Any + Send>;
+pub(super) type AnyWork = Box<dyn FnOnce() -> AnyOutput + Send>;
 
-/// Not generic, so that tokio's task harness is compiled once.
-fn spawn_erased(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+pub(super) fn spawn_erased(work: AnyWork) -> JoinHandle<AnyOutput> {
     spawn_blocking(work)
+}
+
+pub(super) fn erase<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, AnyOutput> {
+    Box::pin(task.map(|output| Box::new(output) as AnyOutput))
+}
+
+pub(super) fn downcast<T: 'static>(output: AnyOutput) -> T {
+    *output.downcast().expect("the type that was erased")
+}
+
+/// Tasks that are waited for together. Dropping it ends them.
+#[derive(Debug)]
+pub struct JoinSet<T>(tokio::task::JoinSet<AnyOutput>, PhantomData<fn() -> T>);
+
+impl<T: Send + 'static> JoinSet<T> {
+    #[expect(clippy::new_without_default, reason = "it mirrors the simulated side")]
+    pub fn new() -> Self {
+        Self(tokio::task::JoinSet::new(), PhantomData)
+    }
+
+    /// Starts a task.
+    pub fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) {
+        self.0.spawn(erase(task));
+    }
+
+    /// The next task that ends; `None` when all have.
+    pub async fn join_next(&mut self) -> Option<Result<T, JoinError>> {
+        Some(self.0.join_next().await?.map(downcast))
+    }
+
+    /// The outputs of all tasks, in the order in which they end.
+    pub async fn join_all(self) -> Vec<T> {
+        self.0.join_all().await.into_iter().map(downcast).collect()
+    }
 }
 
 /// Lets the other ready tasks run first, so that what they send joins this task's batch.

@@ -30,9 +30,7 @@ use futures_util::future::BoxFuture;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::{Mutex, OwnedSemaphorePermit, Semaphore},
-    task::{
-        AbortHandle, JoinHandle, JoinSet, block_in_place, coop::unconstrained, spawn_blocking, yield_now,
-    },
+    task::{AbortHandle, JoinHandle, block_in_place, coop::unconstrained, yield_now},
 };
 
 pub use self::turn::{attempt, checkpoint, fork_join};
@@ -40,6 +38,7 @@ use self::{
     slots::Slots,
     turn::{Signal, Turn},
 };
+use super::tasks::{AnyOutput, AnyWork, JoinSet, downcast, erase, spawn_erased};
 
 /// How long one poll may occupy a worker.
 pub const INLINE_MAX: Duration = Duration::from_millis(2);
@@ -113,9 +112,9 @@ impl Scheduler {
     /// Runs a job as a task of its own, and cancels it when this future is dropped. `None`: the runtime shuts down.
     pub async fn spawn<T: Send + 'static>(self: &Arc<Self>, work: BoxFuture<'static, T>) -> Option<T> {
         let runner = self.runner(None);
-        let task = self.runtime.spawn(runner.handle().run(work));
+        let task = self.runtime.spawn(erase(runner.handle().run(work)));
         let _guard = JobGuard { _runner: runner, task: task.abort_handle() };
-        join(task).await
+        join(task).await.map(downcast)
     }
 
     /// Spawns a task that runs several jobs.
@@ -124,7 +123,7 @@ impl Scheduler {
         body: impl FnOnce(RunnerHandle) -> F,
     ) -> JobGuard {
         let runner = self.runner(None);
-        JobGuard { task: self.runtime.spawn(body(runner.handle())).abort_handle(), _runner: runner }
+        JobGuard { task: self.runtime.spawn(erase(body(runner.handle()))).abort_handle(), _runner: runner }
     }
 
     /// Runs a bounded step without checkpoints, such as encoding or reading a page, on one of a few threads.
@@ -132,12 +131,16 @@ impl Scheduler {
         &self,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
+        self.run_step(Box::new(|| Box::new(step()))).await.map(downcast)
+    }
+
+    async fn run_step(&self, step: AnyWork) -> Result<AnyOutput, String> {
         let permit = Arc::clone(&self.steps).try_acquire_owned();
         let start = |permit: Option<OwnedSemaphorePermit>| {
-            spawn_blocking(move || {
+            spawn_erased(Box::new(move || {
                 let _permit = permit;
                 step()
-            })
+            }))
         };
         let done = if let Ok(permit) = permit {
             start(Some(permit)).await
@@ -153,8 +156,15 @@ impl Scheduler {
     /// Frees a large value without delaying a worker.
     pub fn discard(&self, value: impl Send + 'static) {
         if !turn::has_own_thread() {
-            self.runtime.spawn_blocking(move || drop(value));
+            self.spawn_blocking(Box::new(move || {
+                drop(value);
+                Box::new(())
+            }));
         }
+    }
+
+    fn spawn_blocking(&self, work: AnyWork) -> JoinHandle<AnyOutput> {
+        self.runtime.spawn_blocking(work)
     }
 
     fn spare_thread(&self) -> Option<OwnedSemaphorePermit> {
@@ -236,17 +246,17 @@ impl<T: Send + 'static> Work<T> {
                 progress = block_in_place(|| self.drive());
             } else if let Some(permit) = scheduler.spare_thread() {
                 self.turn.thread = Some(permit);
-                let driving = scheduler.runtime.spawn_blocking(move || (self.drive(), self));
+                let driving = scheduler.spawn_blocking(Box::new(move || Box::new((self.drive(), self))));
                 // A runtime that shuts down drops this task next.
                 let Some(driven) = join(driving).await else { return std::future::pending().await };
-                (progress, self) = driven;
+                (progress, self) = downcast::<(Result<T, Arc<Signal>>, Self)>(driven);
             } else {
                 // In a task, so that a job whose client stalls cannot hold up the others.
                 let shared = Arc::clone(&self.job.scheduler);
-                join(scheduler.runtime.spawn(async move {
+                join(scheduler.runtime.spawn(erase(async move {
                     let _turn = shared.turnstile.lock().await;
                     yield_now().await;
-                }))
+                })))
                 .await;
                 let signal = Signal::new();
                 let waker = Waker::from(Arc::clone(&signal));

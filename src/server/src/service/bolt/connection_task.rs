@@ -25,14 +25,13 @@ use kotoba_isolation::{
 use kotoba_node::users::Login;
 use kotoba_query::Error;
 use kotoba_rpc::net::Socket;
-use kotoba_runtime::scheduler::Runner;
+use kotoba_runtime::{scheduler::Runner, tasks::JoinSet};
 use kotoba_session::{statement::results::Batch, supervision::drain::stopping};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     sync::{oneshot, watch::Receiver},
-    task::JoinSet,
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
 use tokio_rustls::TlsAcceptor;
