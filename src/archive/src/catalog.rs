@@ -6,7 +6,10 @@ use futures_util::{StreamExt as _, future::try_join_all, stream};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use crate::{Checkpoint, Folder, Kind, Segment, format::Part, unusable};
+use crate::{
+    Checkpoint, Folder, Kind, Segment,
+    format::{ExpiryMarker, Part},
+};
 
 pub(crate) const CONCURRENT_REQUESTS: usize = 8;
 /// How often a further database is archived while it is idle.
@@ -20,7 +23,10 @@ pub struct Catalog {
     pub segments: Vec<Segment>,
     /// Those of [`Kind::Idle`].
     pub(crate) idle: Vec<Segment>,
-    parts: Vec<Part>,
+    /// The newest marker. The segments that it covers are left out.
+    marker: ExpiryMarker,
+    /// What an expiry may delete: the names of all segments, parts and markers, with their timestamps.
+    objects: Vec<(Timestamp, String)>,
     pub bytes: u64,
 }
 
@@ -28,16 +34,26 @@ impl Catalog {
     pub async fn read(folder: Folder) -> Result<Self, ClusterError> {
         // First, so that the listing has all that it names.
         let checkpoint = folder.checkpoint().await?;
-        let (mut segments, mut parts, mut bytes) = (Vec::<Segment>::new(), Vec::new(), 0);
+        let (mut segments, mut objects, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut marker = ExpiryMarker::default();
         let mut visit = |name: &str, size| {
-            segments.extend(name.parse::<Segment>());
-            parts.extend(Part::parse(name));
+            if let Ok(segment) = name.parse::<Segment>() {
+                segments.push(segment);
+                objects.push((segment.end, name.to_owned()));
+            } else if let Some(Part(end, _)) = Part::parse(name) {
+                objects.push((end, name.to_owned()));
+            } else if let Some(found) = ExpiryMarker::parse(name) {
+                marker = marker.max(found);
+                // Only a later marker covers it.
+                objects.push((Timestamp(found.0.0.saturating_add(1)), name.to_owned()));
+            }
             bytes += size;
         };
         folder.store.list(&folder.path, &mut visit).await?;
+        segments.retain(|segment| segment.end > marker.0);
         segments.sort_unstable();
         let idle = segments.extract_if(.., |segment| segment.kind == Kind::Idle).collect();
-        Ok(Self { folder, checkpoint, segments, idle, parts, bytes })
+        Ok(Self { folder, checkpoint, segments, idle, marker, objects, bytes })
     }
 
     pub fn full_backups(&self) -> impl DoubleEndedIterator<Item = Segment> {
@@ -94,29 +110,22 @@ impl Catalog {
         missing.map_or(Ok(()), |segment| Err(self.folder.missing(segment)))
     }
 
-    /// Fails if the oldest full backup had a predecessor whose changes are still there. A completed expiry deletes both.
+    /// Fails if the oldest full backup has a predecessor that has not expired.
     pub(crate) async fn require_oldest_full_backup(&self) -> Result<(), ClusterError> {
-        let Some(oldest) = self.full_backups().next().filter(|oldest| *oldest != self.segments[0]) else {
-            return Ok(());
-        };
-        self.folder.head(oldest).await?.previous.map_or(Ok(()), |previous| {
-            let missing = self.folder.missing(previous).what();
-            Err(unusable(format!(
-                "{missing}: if it has expired, `archive expire` deletes the changes that it has left"
-            )))
-        })
+        let Some(oldest) = self.full_backups().next() else { return Ok(()) };
+        self.require(self.folder.head(oldest).await?.previous, self.marker.0)
     }
 
     /// Reads every object, and returns what is missing or damaged.
     pub async fn verify(&self, progress: &(dyn Fn() + Sync)) -> Result<BTreeSet<String>, ClusterError> {
-        let oldest = self.full_backups().next().map(|full| full.end);
+        let is_empty = self.full_backups().next().is_none();
         let mut problems =
-            BTreeSet::from_iter(oldest.is_none().then(|| format!("{} has no full backup", self.folder.path)));
+            BTreeSet::from_iter(is_empty.then(|| format!("{} has no full backup", self.folder.path)));
         let mut note = |checked: Result<(), ClusterError>| match checked {
             Err(error) if error.code() == ErrorCode::Backup => Ok(_ = problems.insert(error.what())),
             checked => checked,
         };
-        let require = |segment| self.require(segment, oldest.unwrap_or_default());
+        let require = |segment| self.require(segment, self.marker.0);
         match &self.checkpoint {
             Ok(checkpoint) => [checkpoint.last, checkpoint.last_erasures, checkpoint.last_full]
                 .into_iter()
@@ -124,7 +133,6 @@ impl Catalog {
                 .try_for_each(&mut note)?,
             Err(error) => note(Err(error.clone()))?,
         }
-        note(self.require_oldest_full_backup().await)?;
         let read = |segment: Segment| async move { (segment, self.folder.head(segment).await) };
         let mut heads =
             stream::iter([&self.segments[..], &self.idle].concat()).map(read).buffered(CONCURRENT_REQUESTS);
@@ -143,41 +151,35 @@ impl Catalog {
         Ok(problems)
     }
 
-    /// The objects that no restore to a time from `unix_seconds` on needs. Full backups come first, so that an interrupted expiry
-    /// leaves none that lacks its later erasures.
-    pub(crate) fn expired(&self, unix_seconds: u64) -> Vec<Vec<String>> {
-        let Some(kept) =
-            self.full_backups().take_while(|full| u64::from(full.unix_seconds) <= unix_seconds).last()
-        else {
-            return Vec::new();
-        };
-        let (full, changes): (Vec<&Segment>, _) = self
-            .segments
+    /// The marker that leaves what restores to times from `unix_seconds` on need.
+    fn marker_for(&self, unix_seconds: u64) -> ExpiryMarker {
+        let kept = self.full_backups().take_while(|full| u64::from(full.unix_seconds) <= unix_seconds).last();
+        kept.map_or(self.marker, |kept| ExpiryMarker(Timestamp(kept.end.0 - 1)))
+    }
+
+    /// The keys of the objects that a marker covers.
+    fn expired(&self, marker: ExpiryMarker) -> Vec<String> {
+        self.objects
             .iter()
-            .chain(&self.idle)
-            .filter(|segment| segment.end < kept.end)
-            .partition(|segment| segment.kind == Kind::Full);
-        let parts =
-            self.parts.iter().filter(|part| part.0 < kept.end).map(|part| self.folder.key(part)).collect();
-        [full, changes]
-            .into_iter()
-            .map(|segments| segments.iter().map(|segment| self.folder.key(segment)).collect())
-            .chain([parts])
+            .filter(|(end, _)| *end <= marker.0)
+            .map(|(_, name)| self.folder.key(name))
             .collect()
     }
 
     /// How many objects [`Self::expire`] deletes.
     pub fn count_expired(&self, unix_seconds: u64) -> usize {
-        self.expired(unix_seconds).iter().map(Vec::len).sum()
+        self.expired(self.marker_for(unix_seconds)).len()
     }
 
-    /// Deletes what only restores to times before `unix_seconds` need.
+    /// Deletes what only restores to times before `unix_seconds` need, and what an interrupted expiry has left.
     pub async fn expire(&self, unix_seconds: u64, progress: &(dyn Fn() + Sync)) -> Result<(), ClusterError> {
-        for keys in self.expired(unix_seconds) {
-            for keys in keys.chunks(CONCURRENT_REQUESTS) {
-                try_join_all(Vec::from_iter(keys.iter().map(|key| self.folder.store.delete(key)))).await?;
-                keys.iter().for_each(|_| progress());
-            }
+        let marker = self.marker_for(unix_seconds);
+        if marker > self.marker {
+            self.folder.store.put(&self.folder.key(marker), Vec::new()).await?;
+        }
+        for keys in self.expired(marker).chunks(CONCURRENT_REQUESTS) {
+            try_join_all(Vec::from_iter(keys.iter().map(|key| self.folder.store.delete(key)))).await?;
+            keys.iter().for_each(|_| progress());
         }
         Ok(())
     }

@@ -104,6 +104,22 @@ impl fmt::Display for Part {
     }
 }
 
+/// An empty object: all that end at or below this timestamp have expired, whether or not they are deleted yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ExpiryMarker(pub(crate) Timestamp);
+
+impl ExpiryMarker {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Some(Self(Timestamp(name.strip_suffix(".expired")?.parse().ok()?)))
+    }
+}
+
+impl fmt::Display for ExpiryMarker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}.expired", self.0.0)
+    }
+}
+
 /// What a database has beside its graph.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {

@@ -121,8 +121,7 @@ async fn every_missing_or_damaged_object_is_named() {
     }
 
     let mut failures = Vec::new();
-    // No restore needs the segment before the first full backup.
-    for (key, is_lost) in objects.keys().skip(1).flat_map(|key| [(key, true), (key, false)]) {
+    for (key, is_lost) in objects.keys().flat_map(|key| [(key, true), (key, false)]) {
         let mut objects = objects.clone();
         if is_lost {
             objects.remove(key);
@@ -169,24 +168,48 @@ async fn expired_objects_and_gaps_are_not_reported_as_missing() {
 }
 
 #[tokio::test]
-async fn an_interrupted_expiry_loses_no_kept_time_and_the_next_one_completes_it() {
-    let mut objects = archive().await;
+async fn an_interrupted_expiry_looks_complete_and_the_next_one_completes_it() {
+    let objects = archive().await;
     let whole = catalog(objects.clone()).await;
     let (kept, end) = (whole.full_backups().last().unwrap(), whole.periods()[2].1.end);
-    let keep_from = kept.unix_seconds.into();
-    for key in whole.expired(keep_from).concat() {
-        objects.remove(&key).unwrap();
-        let interrupted = catalog(objects.clone()).await;
-        for timestamp in 1..=end.0 {
-            match restore(&interrupted, timestamp).await {
-                Ok(restored) => assert_eq!(restored, restore(&whole, timestamp).await.unwrap()),
-                Err(error) => assert!(timestamp < kept.end.0, "{timestamp} after {key}: {error}"),
-            }
-        }
-        interrupted.expire(keep_from, &|| ()).await.unwrap();
-        let completed = Catalog::read(interrupted.folder).await.unwrap();
-        assert_eq!(completed.verify(&|| ()).await.unwrap(), BTreeSet::new(), "after {key}");
-        assert_eq!(completed.segments[0], kept, "after {key}");
+    let store = Arc::new(MemoryStore(Mutex::new(objects.clone())));
+    for full in whole.full_backups() {
+        let catalog =
+            Catalog::read(Folder::new(store.clone(), "cluster", DatabaseId::DEFAULT)).await.unwrap();
+        catalog.expire(full.unix_seconds.into(), &|| ()).await.unwrap();
     }
-    assert_eq!(catalog(objects).await.segments[0], kept);
+    let left = store.0.lock().unwrap().clone();
+    assert_eq!(left.keys().filter(|key| !objects.contains_key(*key)).count(), 1, "one marker stays");
+
+    // Any one object is not deleted yet, or arrives late.
+    for (key, object) in objects.iter().filter(|(key, _)| !left.contains_key(*key)) {
+        let store = Arc::new(MemoryStore(Mutex::new(left.clone())));
+        store.put(key, object.clone()).await.unwrap();
+        let interrupted =
+            Catalog::read(Folder::new(store.clone(), "cluster", DatabaseId::DEFAULT)).await.unwrap();
+        assert_eq!(interrupted.verify(&|| ()).await.unwrap(), BTreeSet::new(), "with {key}");
+        for timestamp in 1..=end.0 {
+            let expected = match timestamp >= kept.end.0 {
+                true => Ok(restore(&whole, timestamp).await.unwrap()),
+                false => Err(ErrorCode::Usage),
+            };
+            assert_eq!(
+                restore(&interrupted, timestamp).await.map_err(|error| error.code()),
+                expected,
+                "with {key}"
+            );
+        }
+        interrupted.expire(0, &|| ()).await.unwrap();
+        assert_eq!(*store.0.lock().unwrap(), left, "with {key}");
+    }
+}
+
+#[tokio::test]
+async fn the_loss_of_the_oldest_objects_is_not_taken_for_an_expiry() {
+    let mut objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    let [.., lost, kept] = Vec::from_iter(whole.full_backups())[..] else { panic!("too few backups") };
+    objects.retain(|key, _| *key >= whole.folder.key(kept));
+    let problems = catalog(objects).await.verify(&|| ()).await.unwrap();
+    assert!(problems.iter().any(|problem| problem.contains(&lost.to_string())), "{problems:?}");
 }
