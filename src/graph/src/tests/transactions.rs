@@ -2,6 +2,7 @@
 
 mod change_rows;
 mod constraints;
+mod imports;
 mod staging;
 
 use std::io::Cursor;
