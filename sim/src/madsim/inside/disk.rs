@@ -30,7 +30,7 @@ use super::{
     file::{Contents, Fate},
     stream::Stream,
 };
-pub(super) use image::{LOG_DIR, SNAPSHOT_DIR};
+pub(super) use image::{LOG_DIR, MAP_FILE, SNAPSHOT_DIR};
 use space::Space;
 pub(super) use trap::{Effect, Site};
 use trap::{Operation, Trap};

@@ -21,7 +21,7 @@ use super::{
     clients,
     cluster::{Cluster, Machine},
     dice::Dice,
-    disk::{Disks, Effect, End, LOG_DIR, SNAPSHOT_DIR, Site},
+    disk::{Disks, Effect, End, LOG_DIR, MAP_FILE, SNAPSHOT_DIR, Site},
     operator,
     overseer::{Loss, Overseer, stored_commits},
     profile::Conditions,
@@ -446,7 +446,9 @@ impl Drills {
             match loss {
                 Loss::Payloads => self.damage_payloads(machine, &commits, victim),
                 Loss::Records => self.damage_records(machine),
-                Loss::State => self.damage_state(machine, &Vec::from_iter(commits.into_keys())),
+                Loss::State => {
+                    self.damage_state(machine, &Vec::from_iter(commits.into_keys()), second.is_none())
+                }
             }
             if machine.id != victim.id {
                 self.cluster.restart(machine);
@@ -515,10 +517,16 @@ impl Drills {
         self.cluster.note("records-lost", &format!("{}: {what}", machine.name()));
     }
 
-    /// Damages the state of a partition, or loses the whole store.
-    fn damage_state(&self, machine: &Machine, groups: &[GroupId]) {
+    /// Damages the state of a partition, or loses the whole store. A node that loses the map's second copy too
+    /// loses its votes, so only a sole victim may.
+    fn damage_state(&self, machine: &Machine, groups: &[GroupId], is_sole_victim: bool) {
         let damage = match self.pick(&[GroupId::META, self.pick(groups)]) {
-            GroupId::META => groups.iter().copied().map(StoreDamage::Lost).collect(),
+            GroupId::META => {
+                if self.pick(&[false, true]) && is_sole_victim {
+                    simulator::<Disks>().wipe(machine.id, Path::new(MAP_FILE));
+                }
+                groups.iter().copied().map(StoreDamage::Lost).collect()
+            }
             group => vec![self.pick(&[StoreDamage::Lost(group), StoreDamage::Garbled(group)])],
         };
         self.cluster.note("states-damaged", &format!("{}: {damage:?}", machine.name()));

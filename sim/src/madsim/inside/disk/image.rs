@@ -11,6 +11,7 @@ use madsim::task::NodeId;
 use super::{Disks, Fate, Machine};
 
 pub(in super::super) const LOG_DIR: &str = "/data/wal";
+pub(in super::super) const MAP_FILE: &str = "/data/map";
 pub(in super::super) const SNAPSHOT_DIR: &str = "/data/snapshots";
 
 fn name_in<'a>(directory: &str, path: &'a Path) -> Option<&'a str> {

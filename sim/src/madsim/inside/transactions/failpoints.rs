@@ -113,6 +113,8 @@ struct Schedule {
     reached: BTreeSet<Failpoint>,
     /// A fault strikes at the first new failpoint after so many.
     strike_after: Option<usize>,
+    /// An outage follows the next proposal.
+    is_outage_due: bool,
 }
 
 pub(super) struct Failpoints {
@@ -173,6 +175,13 @@ impl Failpoints {
             nodes.for_each(|node| self.conditions.stall_applier(node.id, until));
         }
         strike_after.is_some()
+    }
+
+    /// Now and then interrupts an operation that takes effect entry by entry.
+    pub(super) fn threaten_outage(&self) {
+        if *lock(&self.injection) == Injection::Faults && self.below(4) == 3 {
+            lock(&self.schedule).is_outage_due = true;
+        }
     }
 
     /// Waits until no task is held.
@@ -260,7 +269,10 @@ impl Failpoints {
     /// What a task waits for among faults.
     fn disturb(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         let (is_rare, delay) = self.arrive(failpoint);
-        let Schedule { holds, reached, strike_after, .. } = &mut *lock(&self.schedule);
+        let Schedule { holds, reached, strike_after, is_outage_due, .. } = &mut *lock(&self.schedule);
+        if failpoint == Failpoint::After(Step::Proposal) && std::mem::take(is_outage_due) {
+            return pause(self.striker.aim_outage(failpoint, group));
+        }
         holds.retain(|hold| hold.until > now());
         let is_triggered = |hold: &mut Hold| match (hold.trigger, failpoint) {
             (Trigger::RareStep, _) => is_rare && self.below(2) == 1,

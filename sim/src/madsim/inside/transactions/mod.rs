@@ -124,7 +124,8 @@ impl Workload {
             workload.workers.push((machine, Worker::new(number, client, run, &workload.journal)));
         }
         if swarm.has(Feature::Tenants) {
-            workload.tenants = Some(Tenants::start(&workload.workers, &run.load).await?);
+            workload.tenants =
+                Some(Tenants::start(&workload.workers, &workload.failpoints, &run.load).await?);
             workload.enter(Phase::Faults, Injection::Faults);
             return Ok(workload);
         }

@@ -123,7 +123,15 @@ impl Striker {
 
     /// Starts a fault. Returns how long the task at the failpoint is held.
     pub(super) fn aim(&self, failpoint: Failpoint, group: GroupId) -> Duration {
-        let fault = Fault::WEIGHTED[self.below(Fault::WEIGHTED.len() as u64) as usize];
+        self.start_fault(Fault::WEIGHTED[self.below(Fault::WEIGHTED.len() as u64) as usize], failpoint, group)
+    }
+
+    /// Like [`Self::aim`], with an outage that outlasts the deadline of the next step.
+    pub(super) fn aim_outage(&self, failpoint: Failpoint, group: GroupId) -> Duration {
+        self.start_fault(Fault::Outage, failpoint, group)
+    }
+
+    fn start_fault(&self, fault: Fault, failpoint: Failpoint, group: GroupId) -> Duration {
         let leader =
             self.overseer.leaders().into_iter().find_map(|(led, leader)| leader.filter(|_| led == group));
         let victim = leader.filter(|_| fault != Fault::CrashNode).unwrap_or_else(node);

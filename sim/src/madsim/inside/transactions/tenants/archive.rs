@@ -78,10 +78,11 @@ pub(super) async fn check(
         worker.journal().count("archives-with-gaps");
     }
     check_new_chains().await?;
-    let (catalog, periods) = read(among_faults)
-        .await
-        .filter(|(_, periods)| !periods.is_empty() && worker.below(4) == 0)
-        .unwrap_or(healed);
+    let among_faults = read(among_faults).await.filter(|(_, periods)| !periods.is_empty());
+    for (catalog, _) in among_faults.iter().chain([&healed]) {
+        verify(catalog).await?;
+    }
+    let (catalog, periods) = among_faults.filter(|_| worker.below(4) == 0).unwrap_or(healed);
 
     let newest = periods[periods.len() - 1].1;
     let archived = Vec::from_iter(
@@ -101,6 +102,16 @@ pub(super) async fn check(
     backups::compare(&worker, node, &models, wanted.0.cast_signed(), newest.0.cast_signed()).await?;
     worker.journal().count("archives-restored");
     Ok(())
+}
+
+/// The store loses nothing that it has acknowledged, so `archive verify` must have nothing to report.
+async fn verify(catalog: &Catalog) -> Verdict {
+    match catalog.verify(&|| ()).await {
+        Ok(problems) if problems.is_empty() => Ok(()),
+        found => {
+            Err(Violation::new(Check::Invariant, format!("an intact archive fails verification: {found:?}")))
+        }
+    }
 }
 
 /// A gap must not take away a time that could be restored before it.

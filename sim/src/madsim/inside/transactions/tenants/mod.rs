@@ -29,6 +29,7 @@ use super::{
         swarm::Feature,
     },
     convert::{Rows, positional, string, text},
+    failpoints::Failpoints,
     journal::Phase,
     worker::{WAIT_TIMEOUT, Worker, within},
 };
@@ -52,6 +53,7 @@ enum Effect {
 
 struct Tenant {
     worker: Worker,
+    failpoints: Arc<Failpoints>,
     /// The element id of the node that holds the epoch.
     guard: String,
     epoch: i64,
@@ -69,10 +71,15 @@ pub(super) struct Tenants {
 
 impl Tenants {
     /// Creates the guards and the search index in a healthy cluster. The tenants then wait for load.
-    pub(super) async fn start(workers: &[(NodeHandle, Worker)], load: &Load) -> Result<Self, Violation> {
+    pub(super) async fn start(
+        workers: &[(NodeHandle, Worker)],
+        failpoints: &Arc<Failpoints>,
+        load: &Load,
+    ) -> Result<Self, Violation> {
         let mut tasks = Vec::new();
         for (machine, worker) in workers {
-            let beginning = machine.spawn(Tenant::begin(worker.clone(), tasks.is_empty()));
+            let beginning =
+                machine.spawn(Tenant::begin(worker.clone(), Arc::clone(failpoints), tasks.is_empty()));
             let tenant = beginning.await.expect("nobody kills a client")?;
             tasks.push((machine.clone(), machine.spawn(tenant.work(load.clone()))));
         }
@@ -139,9 +146,10 @@ impl ErasedValues {
 }
 
 impl Tenant {
-    async fn begin(worker: Worker, is_first: bool) -> Result<Self, Violation> {
+    async fn begin(worker: Worker, failpoints: Arc<Failpoints>, is_first: bool) -> Result<Self, Violation> {
         let mut tenant = Self {
             worker,
+            failpoints,
             guard: String::new(),
             epoch: 0,
             model: Model::default(),

@@ -236,6 +236,7 @@ impl Tenant {
         let writes = self.one_in(4);
         let last = if writes { "CREATE (:Audit {erased: nodes})" } else { "RETURN nodes" };
         let clauses = format!("{FIRST_NODE} CALL db.erase(n, {options}) YIELD nodes {last}");
+        self.failpoints.threaten_outage();
         let effect = match self.request(&clauses, &[]).await {
             Ok(()) => Effect::Done,
             Err(error) if writes && error.what().contains("may not write") => Effect::Nothing,
