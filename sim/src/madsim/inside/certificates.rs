@@ -1,17 +1,17 @@
 //! Certificates for the machines of a run.
 //!
-//! Made outside the simulation, from real randomness: what is encrypted is not part of the trace,
-//! and Ed25519 keys and signatures always have the same length.
+//! The keys are fixed, because a certificate's length depends on its key and is part of the trace.
 
 use std::{net::IpAddr, path::Path};
 
 use kotoba_db_cluster::TlsConfig;
 use madsim::{plugin::simulator, task::NodeId};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ED25519, SanType};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 
 use super::disk::Disks;
 
 /// A certificate that every machine shows, its key, and the authority's certificate, in PEM.
+#[derive(PartialEq, Eq)]
 pub(super) struct Certificates {
     cert: String,
     key: String,
@@ -24,12 +24,12 @@ impl Certificates {
     /// # Errors
     /// Where the library refuses, in its words.
     pub(super) fn make(addresses: impl IntoIterator<Item = IpAddr>) -> Result<Self, rcgen::Error> {
-        let authority_key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let authority_key = fixed_key(1)?;
         let mut authority = CertificateParams::new(Vec::new())?;
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority_certificate = authority.self_signed(&authority_key)?;
         let issuer = Issuer::new(authority, authority_key);
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let key = fixed_key(2)?;
         let mut machine = CertificateParams::new(Vec::new())?;
         machine.subject_alt_names = addresses.into_iter().map(SanType::IpAddress).collect();
         let cert = machine.signed_by(&key, &issuer)?;
@@ -44,6 +44,13 @@ impl Certificates {
             simulator::<Disks>().put(machine, path, pem.as_bytes());
         }
     }
+}
+
+/// The Ed25519 key whose secret repeats `byte`.
+fn fixed_key(byte: u8) -> Result<KeyPair, rcgen::Error> {
+    /// What precedes the secret in PKCS #8 (RFC 8410, section 7).
+    const HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    KeyPair::try_from([HEADER, &[byte; 32]].concat())
 }
 
 /// Where the files are, on every machine.

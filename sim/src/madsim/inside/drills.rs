@@ -447,7 +447,7 @@ impl Drills {
                 Loss::Payloads => self.damage_payloads(machine, &commits, victim),
                 Loss::Records => self.damage_records(machine),
                 Loss::State => {
-                    self.damage_state(machine, &Vec::from_iter(commits.into_keys()), second.is_none())
+                    self.damage_state(machine, &Vec::from_iter(commits.into_keys()), second.is_none());
                 }
             }
             if machine.id != victim.id {

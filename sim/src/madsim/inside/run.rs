@@ -84,9 +84,11 @@ pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) ->
         PANICS.lock().unwrap_or_else(PoisonError::into_inner).push(panic.to_string());
         previous(panic);
     }));
-    let addresses = (1..=9).map(|number| cluster::address(number).ip());
-    let clients = (1..=OBSERVER).map(cluster::client_ip);
-    let certificates = Certificates::make(addresses.chain(clients)).expect("certificates can be made");
+    let servers = (1..=9).map(|number| cluster::address(number).ip());
+    let addresses = servers.chain((1..=OBSERVER).map(cluster::client_ip));
+    let [certificates, again] =
+        [addresses.clone(), addresses].map(|ips| Certificates::make(ips).expect("certificates can be made"));
+    assert!(certificates == again, "random certificates would change about one trace in 256");
     // A thread of its own: the first hash map of a thread decides how all of them iterate.
     let thread = thread::Builder::new().name("run".into()).stack_size(64 << 20);
     let own = settings.clone();

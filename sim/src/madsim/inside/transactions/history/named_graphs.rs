@@ -27,9 +27,9 @@ impl Historian {
         self.query("CALL gds.degree.mutate('g', {mutateProperty: 'degree'})", &[]).await?;
         self.compare_named_graph(&timestamp).await?;
         if self.one_in(2) {
-            self.restart().await?
+            self.restart().await?;
         } else {
-            self.erase().await?
+            self.erase().await?;
         }
         self.compare_named_graph(&timestamp).await?;
         if self.one_in(2) {
