@@ -13,7 +13,8 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Catalog, Kind, Metadata, Segment, catalog::CONCURRENT_REQUESTS, format::Part, merge::Merger, unusable,
+    Catalog, Checkpoint, Kind, Metadata, Segment, catalog::CONCURRENT_REQUESTS, format::Part, merge::Merger,
+    unusable,
 };
 
 #[derive(Debug)]
@@ -58,7 +59,8 @@ impl Catalog {
         let erasures = self.segments.iter().filter(|segment| {
             segment.kind == Kind::Erasures && segment.end > base.end && !is_planned(segment) && !mutant!(M466)
         });
-        plan.extend(Vec::from_iter(erasures.map(|segment| (*segment, Range::default()))));
+        let erasures = erasures.copied().chain(self.full_backup_ahead().filter(|full| *full != base));
+        plan.extend(Vec::from_iter(erasures.map(|segment| (segment, Range::default()))));
         self.require(self.last_erasures().await?, base.end)?;
 
         let (mut merger, mut metadata, mut later) =
@@ -111,6 +113,12 @@ impl Catalog {
             erased,
             changed_between: has_changed.then_some([before, last]),
         })
+    }
+
+    /// The newest full backup, if no round has passed it. It may be the only segment with the latest erasures.
+    fn full_backup_ahead(&self) -> Option<Segment> {
+        let Checkpoint { last_full, through, .. } = self.checkpoint.clone().unwrap_or_default();
+        self.segments.last().copied().max(last_full).filter(|it| it.kind == Kind::Full && it.end > through)
     }
 
     async fn last_erasures(&self) -> Result<Option<Segment>, ClusterError> {

@@ -8,12 +8,12 @@ use std::{
     },
 };
 
-use kotoba_consensus::placement::{PartitionId, database::DatabaseId};
-use kotoba_graph::{archive::Selection, copy::Page};
+use kotoba_consensus::placement::{PartitionId, Register, database::DatabaseId};
+use kotoba_graph::{Cid, NodeBlock, archive::Selection, copy::Page};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use crate::{Archiver, Catalog, Folder, Metadata, Pending, PendingErasure, Source, Store, Tick};
+use crate::{Archiver, Catalog, ErasureLog, Folder, Metadata, Pending, PendingErasure, Source, Store, Tick};
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
@@ -47,9 +47,12 @@ impl Store for MemoryStore {
     }
 }
 
-/// An empty graph. Its replication factor stands for its state.
+/// An empty graph, by default. Its replication factor stands for its state.
 #[derive(Default)]
 struct Database {
+    /// What a full backup reads.
+    records: Mutex<Vec<u8>>,
+    erasures: Mutex<ErasureLog>,
     clock: AtomicU32,
     horizon: AtomicU32,
     changes: AtomicU32,
@@ -65,16 +68,19 @@ impl Source for Database {
         ready(Tick { timestamp: Timestamp(now.into()), unix_seconds: now * 60 })
     }
 
-    fn page(&self, _: PartitionId, _: Selection, _: Vec<u8>) -> Pending<'_, Page> {
-        ready(Page { horizon: Timestamp(self.horizon.load(Relaxed).into()), ..Page::default() })
+    fn page(&self, _: PartitionId, selection: Selection, _: Vec<u8>) -> Pending<'_, Page> {
+        let archived = match selection {
+            Selection::Full(_) => self.records.lock().unwrap().clone(),
+            _ => Vec::new(),
+        };
+        ready(Page { archived, horizon: Timestamp(self.horizon.load(Relaxed).into()), ..Page::default() })
     }
 
     fn metadata(&self) -> Pending<'_, Metadata> {
-        ready(Metadata {
-            partitions: 1,
-            replication_factor: 1 + self.changes.load(Relaxed),
-            ..Metadata::default()
-        })
+        let replication_factor = 1 + self.changes.load(Relaxed);
+        let mut metadata = Metadata { partitions: 1, replication_factor, ..Metadata::default() };
+        metadata.registers.set(Register::Erasures, self.erasures.lock().unwrap().encode());
+        ready(metadata)
     }
 
     fn forget(&self, _: Vec<PendingErasure>) -> Pending<'_, ()> {
@@ -212,4 +218,34 @@ async fn the_loss_of_the_oldest_objects_is_not_taken_for_an_expiry() {
     objects.retain(|key, _| *key >= whole.folder.key(kept));
     let problems = catalog(objects).await.verify(&|| ()).await.unwrap();
     assert!(problems.iter().any(|problem| problem.contains(&lost.to_string())), "{problems:?}");
+}
+
+#[tokio::test]
+async fn a_restore_honours_an_erasure_that_only_a_later_full_backup_has() {
+    let (store, database) = (Arc::new(MemoryStore::default()), Database::default());
+    let folder = Folder::new(store, "cluster", DatabaseId::DEFAULT);
+    let archiver = Archiver::resume(folder.clone(), "neo4j".to_owned()).await.unwrap();
+    let block = NodeBlock::default().encode().unwrap().to_vec();
+    let node = *Cid::of(&block).digest();
+    // A `Record::Version` of a node's first block, at index and timestamp 1. Some of its fields are private.
+    let version = (0_u8, [&[0x18], &node[..]].concat(), 1_u64, 1_u64, [0_u8; 4], block);
+    *database.records.lock().unwrap() = postcard::to_allocvec(&version).unwrap();
+    archiver.archive_changes(&database).await.unwrap();
+    archiver.take_full_backup(&database).await.unwrap();
+    let before = Timestamp(database.clock.load(Relaxed).into());
+    archiver.archive_changes(&database).await.unwrap();
+    let erased = async || {
+        let (catalog, directory) =
+            (Catalog::read(folder.clone()).await.unwrap(), tempfile::tempdir().unwrap());
+        catalog.fetch(Some(before), None, directory.path(), &|| ()).await.unwrap().erased
+    };
+    assert_eq!(erased().await, 0);
+
+    database.records.lock().unwrap().clear();
+    let id = database.close().await.unwrap().timestamp;
+    database.erasures.lock().unwrap().record(&PendingErasure { id, is_complete: true, entities: vec![node] });
+    archiver.take_full_backup(&database).await.unwrap();
+    assert_eq!(erased().await, 1, "before the next round");
+    archiver.archive_changes(&database).await.unwrap();
+    assert_eq!(erased().await, 1, "after the next round");
 }
