@@ -88,7 +88,7 @@ impl Monitor {
         let links = self.probers.iter_mut().map(|(&peer, (address, prober))| {
             let mut sample = self.peers.take_sample(peer);
             sample.probe = prober.take_outcome();
-            sample.was_called |= self.channels.take_used(address);
+            sample.was_called = self.channels.take_used(address);
             (peer, sample)
         });
         let flushes = shared.flushes.take_sample();

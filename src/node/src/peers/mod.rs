@@ -168,8 +168,6 @@ struct Member {
     bolt: Mutex<String>,
     /// The member through which it is dialled.
     relay: watch::Sender<Option<PeerId>>,
-    /// This node has dialled it for another member since the last health sample.
-    was_relayed_to: AtomicBool,
 }
 
 impl Member {
@@ -370,7 +368,7 @@ impl Peers {
         if let Some(took) = sample.round_trip {
             self.0.config.metrics.round_trip(&member.record.node_id, took);
         }
-        LinkSample { was_called: member.was_relayed_to.swap(false, Ordering::Relaxed), ..sample }
+        sample
     }
 
     /// The next multiple of a period. Timers on this grid share their wake-ups.
@@ -440,7 +438,6 @@ impl Peers {
             level: AtomicU32::default(),
             bolt: Mutex::default(),
             relay: watch::Sender::default(),
-            was_relayed_to: AtomicBool::default(),
         });
         let (record, queue) = (member.record.clone(), Arc::clone(&member.queue));
         let dialer = if dials {

@@ -3,11 +3,7 @@
 //! A tunnel is one gRPC stream of bytes. The relay copies them to a connection of its own to the target, which sees an ordinary
 //! caller. It dials only members' addresses and only directly, so a tunnel has one hop. When either side closes, so does the other.
 
-use std::{
-    io,
-    pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{io, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -106,7 +102,6 @@ impl RelayService for PeerServer {
         let permit = Arc::clone(&peers.0.tunnels).try_acquire_owned();
         let permit =
             permit.map_err(|_| Status::resource_exhausted("this node relays too many connections"))?;
-        target.was_relayed_to.store(true, Relaxed);
         let address = &target.record.address;
         let socket = timeout(peers.0.config.network.connect_timeout, net::connect_plain(address)).await;
         let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));

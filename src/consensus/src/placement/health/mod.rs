@@ -145,9 +145,7 @@ impl Detector {
     fn observe_links(&mut self, samples: BTreeMap<PeerId, LinkSample>) {
         self.links.retain(|peer, _| samples.contains_key(peer));
         for (peer, mut sample) in samples {
-            // A tunnel begins with a connection that this node dials, which the stream to the relay does not measure.
-            sample.was_called |=
-                self.links.values().any(|link| link.relay.is_some_and(|relay| relay.via == peer));
+            sample.was_called |= self.dials_for_tunnel(peer);
             // A restart clears a peer's record, also where only others have seen it yet.
             let seen =
                 self.fresh_reports().filter_map(|(_, report)| Some(report.links.get(&peer)?.boot)).max();
@@ -160,6 +158,13 @@ impl Detector {
             }
             link.observe(sample, link::Ends { own: self.own, peer }, detour);
         }
+    }
+
+    /// Whether a tunnel has a connection from this node to a peer, as its first or second leg. No stream measures that.
+    fn dials_for_tunnel(&self, peer: PeerId) -> bool {
+        let mut others = self.fresh_reports().filter_map(|(_, report)| report.links.get(&peer)?.relay);
+        self.links.values().filter_map(|link| link.relay).any(|relay| relay.via == peer)
+            || others.any(|relay| relay.via == self.own)
     }
 
     fn grade_links(&mut self) {

@@ -19,6 +19,8 @@ struct Cluster {
     scheduling_delays: Vec<Duration>,
     /// The node whose streams are backlogged.
     catching_up: Option<usize>,
+    /// Whether nodes call each other beside their streams.
+    has_calls: bool,
     /// How often node 0's verdicts have changed.
     changes: usize,
 }
@@ -36,6 +38,7 @@ impl Cluster {
             disks: vec![DiskSample::Flush(ms(2)); size],
             scheduling_delays: vec![ms(1); size],
             catching_up: None,
+            has_calls: true,
             changes: 0,
         }
     }
@@ -76,7 +79,7 @@ impl Cluster {
                 true => self.paths[node][peer].map_or(Probe::Unanswered, Probe::Answered),
                 false => Probe::NotSent,
             },
-            was_called: true,
+            was_called: self.has_calls,
         };
         Measurements {
             links: (0..self.nodes.len())
@@ -255,6 +258,19 @@ fn a_node_that_accepts_no_connections_learns_that_it_is_sick() {
                 "{node} of {size}"
             );
         }
+    }
+}
+
+#[test]
+fn a_relay_measures_its_connections_to_the_target() {
+    // The relay's own stream to node 1 is dialled by that node, and stays fast.
+    for healthy_ticks in [0, 100] {
+        let mut cluster = Cluster { has_calls: false, ..Cluster::warm(3) };
+        cluster.paths[0][1] = Some(ms(200));
+        cluster.run(healthy_ticks);
+        cluster.paths[2][1] = Some(ms(200));
+        cluster.run(20);
+        assert_eq!(cluster.sick(0), [(1, Sickness::SlowNetwork)], "after {healthy_ticks} ticks");
     }
 }
 
