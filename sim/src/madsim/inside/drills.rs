@@ -596,6 +596,7 @@ impl Drills {
         self.until(|| {
             self.overseer
                 .unsettled()
+                .or_else(|| self.overseer.unrepaired())
                 .map(|group| format!("{group} has not recovered:{}", self.overseer.describe(group)))
         })
         .await?;

@@ -57,6 +57,15 @@ pub(super) struct Audit {
     commit_sequence: u64,
 }
 
+impl Audit {
+    /// Whether neither a durable state nor a durable snapshot reaches the start of a usable log.
+    fn lacks_state(&self, machine: NodeId, group: GroupId, start: Position) -> bool {
+        self.store.get(&group).copied().unwrap_or_default() < start.index
+            && !self.unusable.contains(&group)
+            && !has_snapshot(machine, group, start)
+    }
+}
+
 impl Overseer {
     /// The groups of which some node runs a replica, or has a durable state.
     pub(in super::super) fn held_groups(&self) -> BTreeSet<GroupId> {
@@ -143,6 +152,19 @@ impl Overseer {
         let mut file = [&b"KDBc"[..], &checksum.to_le_bytes(), &length.to_le_bytes(), &body].concat();
         file.resize(COMMIT_FILE_BYTES, 0);
         simulator::<Disks>().put(machine, &Path::new(LOG_DIR).join(commit_file(sequence + 1)), &file);
+    }
+
+    /// A group whose lost state is not back on some node. If the group is idle, its replica there still looks current.
+    pub(in super::super) fn unrepaired(&self) -> Option<GroupId> {
+        let overseen = self.lock();
+        let mut victims = overseen.machines.iter().filter(|(_, it)| it.audit.loss == Some(Loss::State));
+        victims.find_map(|(&machine, Watched { kept, audit, .. })| {
+            let kept = kept.as_ref()?;
+            kept.groups().find(|&group| {
+                kept.durable(group)
+                    .is_some_and(|(_, start, _)| audit.lacks_state(machine, group, start.position))
+            })
+        })
     }
 
     /// A group that changes its members, or has one that has not applied all that is committed.
@@ -238,11 +260,8 @@ impl Overseen {
 
     fn audit_state(&mut self, machine: NodeId, group: GroupId, start: Position) {
         let audit = &self.of(machine).audit;
-        let state = audit.store.get(&group).copied().unwrap_or_default();
-        if state >= start.index || audit.loss == Some(Loss::State) || audit.unusable.contains(&group) {
-            return;
-        }
-        if !has_snapshot(machine, group, start) {
+        if audit.loss != Some(Loss::State) && audit.lacks_state(machine, group, start) {
+            let state = audit.store.get(&group).copied().unwrap_or_default();
             self.fail(
                 machine,
                 group,
