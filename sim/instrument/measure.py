@@ -71,6 +71,8 @@ WORKLOADS = [
     (50, "--engine madsim --machine transactions --one-node"),
     (50, "--engine madsim --machine transactions --upgrade"),
     (50, "--engine madsim"),
+    (40, "--engine madsim --databases"),
+    (10, "--engine madsim --databases --machine transactions"),
 ]
 MUTATIONS = {"n": "negated", "t": "always true", "f": "always false", "boundary": "off by one", "one": "0 for 1", "statement": "dropped"}
 
