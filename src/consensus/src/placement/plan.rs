@@ -160,7 +160,6 @@ impl<'a> Plan<'a> {
                 group.living_at(**peer).is_none() && !fits(**peer, arriving)
             };
             if !group.group.is_control()
-                && group.is_settled()
                 && let Some(peer) = next.voters.iter().chain(&next.learners).find(lacks_room)
             {
                 too_full.insert(*peer);

@@ -663,6 +663,31 @@ fn a_rebuild_waits_for_the_disks_that_lack_room() {
 }
 
 #[test]
+fn a_move_is_not_redirected_to_a_disk_that_lacks_room() {
+    use crate::placement::capacity::Capacity;
+
+    let mut cluster = Cluster::balanced(5);
+    cluster.run_to_rest();
+    let peers = Vec::from_iter(cluster.state.active().map(|(peer, _)| peer));
+    cluster.absent.insert(peers[4]);
+    cluster.propose();
+    cluster.absent.insert(peers[3]);
+    let plan = Plan::at_level(&cluster.state, &cluster.absent, cluster.level);
+    let redirections = |spare_bytes| {
+        let capacity = Capacity { stored_bytes: 40_000, spare_bytes, is_full: false };
+        let capacities = Capacities(peers.iter().map(|peer| (*peer, capacity)).collect());
+        let is_redirection = |command: &&MetaCommand| {
+            let MetaCommand::Place { group, voters, .. } = command else { return false };
+            let group = cluster.state.map.group(*group).expect("it is planned");
+            !group.is_settled() && voters.iter().any(|peer| group.living_at(*peer).is_none())
+        };
+        plan.next_commands_within(&capacities).0.iter().filter(is_redirection).count()
+    };
+    assert_ne!(redirections(40_000), 0);
+    assert_eq!(redirections(2_000), 0);
+}
+
+#[test]
 fn full_disks_are_needed_only_where_a_majority_depends_on_them() {
     use crate::placement::capacity::Capacity;
 
