@@ -52,6 +52,10 @@ pub(super) enum Feature {
     BareQuorum,
     /// At the end, coordinators die in the middle of commits.
     AbandonedCommits,
+    /// Now and then a commit is applied, and its coordinator gets no response before the deadline.
+    LostCommitResponses,
+    /// The first round has repeated outages, and new leaders' timestamps come late.
+    UnstableLeaders,
     StorageDrills,
     /// The failure detectors get wrong measurements.
     FalseAlarms,
@@ -61,7 +65,7 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 23] = [
+    const ODDS: [(Self, u64, u64); 25] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
         (Self::RelationshipConstraints, 3, 0),
@@ -83,6 +87,8 @@ impl Feature {
         (Self::HealthyRound, 7, 0),
         (Self::BareQuorum, 8, 4),
         (Self::AbandonedCommits, 10, 0),
+        (Self::LostCommitResponses, 6, 0),
+        (Self::UnstableLeaders, 6, 0),
         (Self::StorageDrills, 0, 2),
         (Self::FalseAlarms, 20, 12),
     ];
@@ -152,7 +158,7 @@ impl Swarm {
             features.retain(|it| !matches!(it, Feature::History | Feature::Tenants | Feature::FiniteDisks));
         }
         if nodes.only_one {
-            features.remove(&Feature::FiniteDisks);
+            features.retain(|it| !matches!(it, Feature::FiniteDisks | Feature::UnstableLeaders));
         }
         if features.contains(&Feature::FiniteDisks) {
             features.remove(&Feature::BareQuorum);

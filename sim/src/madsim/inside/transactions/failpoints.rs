@@ -115,6 +115,10 @@ struct Schedule {
     strike_after: Option<usize>,
     /// An outage follows the next proposal.
     is_outage_due: bool,
+    /// A commit of this round is still to lose its responses.
+    is_response_loss_due: bool,
+    /// The rounds that have begun.
+    rounds: u32,
 }
 
 pub(super) struct Failpoints {
@@ -165,8 +169,11 @@ impl Failpoints {
 
     /// Returns whether the round's fault is aimed at a step.
     pub(super) fn begin_round(&self) -> bool {
-        let strike_after = (self.below(3) == 1).then(|| self.below(FAILPOINTS_PER_ROUND) as usize);
         let mut schedule = lock(&self.schedule);
+        schedule.rounds += 1;
+        schedule.is_response_loss_due = self.profile.swarm.has(Feature::LostCommitResponses);
+        let is_aimed = self.is_unstable_round(schedule.rounds) || self.below(3) == 1;
+        let strike_after = is_aimed.then(|| self.below(FAILPOINTS_PER_ROUND) as usize);
         (schedule.strike_after, schedule.reached) = (strike_after, BTreeSet::new());
         // Readers then arrive while entries are in the log, and not applied.
         if self.below(4) == 1 {
@@ -175,6 +182,10 @@ impl Failpoints {
             nodes.for_each(|node| self.conditions.stall_applier(node.id, until));
         }
         strike_after.is_some()
+    }
+
+    fn is_unstable_round(&self, round: u32) -> bool {
+        round == 1 && self.profile.swarm.has(Feature::UnstableLeaders)
     }
 
     /// Now and then interrupts an operation that takes effect entry by entry.
@@ -228,6 +239,18 @@ impl Failpoints {
         Hold { failpoint, scope, until: now() + nanos(length), trigger, release: watch::Sender::new(()) }
     }
 
+    /// Holds the responses to a group's proposals beyond the deadline of a commit that begins now.
+    fn lose_responses(&self, group: GroupId) -> Hold {
+        self.cluster.fault("commit-responses-lost", &format!("n{} in {group}", node()));
+        Hold {
+            failpoint: Failpoint::After(Step::Proposal),
+            scope: Scope::Group(group),
+            until: now() + nanos(self.profile.request_timeout + DELAY_MAX),
+            trigger: Trigger::Nothing,
+            release: watch::Sender::new(()),
+        }
+    }
+
     /// Counts an arrival. Returns whether the failpoint is rare, and how long this task is delayed there.
     fn arrive(&self, failpoint: Failpoint) -> (bool, Duration) {
         let (Failpoint::Before(step) | Failpoint::After(step)) = failpoint;
@@ -269,11 +292,17 @@ impl Failpoints {
     /// What a task waits for among faults.
     fn disturb(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         let (is_rare, delay) = self.arrive(failpoint);
-        let Schedule { holds, reached, strike_after, is_outage_due, .. } = &mut *lock(&self.schedule);
+        let Schedule { holds, reached, strike_after, is_outage_due, is_response_loss_due, rounds, .. } =
+            &mut *lock(&self.schedule);
         if failpoint == Failpoint::After(Step::Proposal) && std::mem::take(is_outage_due) {
             return pause(self.striker.aim_outage(failpoint, group));
         }
         holds.retain(|hold| hold.until > now());
+        let is_commit = matches!(failpoint, Failpoint::Before(Step::Commit | Step::OnePhaseCommit));
+        if is_commit && *is_response_loss_due && self.chance(200) {
+            *is_response_loss_due = false;
+            holds.push(self.lose_responses(group));
+        }
         let is_triggered = |hold: &mut Hold| match (hold.trigger, failpoint) {
             (Trigger::RareStep, _) => is_rare && self.below(2) == 1,
             (trigger, Failpoint::Before(step)) => trigger == Trigger::Repetition(node(), group, step),
@@ -289,9 +318,15 @@ impl Failpoints {
         if let Some(hold) = holds.iter().find(applies) {
             return hold.wait();
         }
+        let has_unstable_leaders = self.profile.swarm.has(Feature::UnstableLeaders);
+        // The allocation then fails, unless the oracle is on the same node.
+        if has_unstable_leaders && failpoint == Failpoint::Before(Step::LeaderTimestamp) && self.chance(250) {
+            self.cluster.note("leader-timestamps-overdue", &format!("n{} in {group}", node()));
+            return pause(self.profile.request_timeout);
+        }
         // A result from one term then arrives in a later one.
         if let (Failpoint::After(step), Some(until)) = (failpoint, self.striker.unstable_until())
-            && is_rare
+            && (is_rare || has_unstable_leaders && step == Step::LeaderTimestamp)
             && self.chance(600)
         {
             let (trigger, release) = (Trigger::Repetition(node(), group, step), watch::Sender::new(()));
@@ -299,7 +334,9 @@ impl Failpoints {
         }
         let is_new = reached.insert(failpoint);
         if is_new && strike_after.take_if(|count| reached.len() > *count).is_some() {
-            return pause(self.striker.aim(failpoint, group));
+            let aim =
+                if self.is_unstable_round(*rounds) { Striker::aim_repeated_outage } else { Striker::aim };
+            return pause(aim(&self.striker, failpoint, group));
         }
         if (is_new || is_rare) && self.chance(self.holds_permille * if is_rare { 3 } else { 1 }) {
             return holds.push_mut(self.draw_hold(failpoint, group)).wait();

@@ -131,6 +131,11 @@ impl Striker {
         self.start_fault(Fault::Outage, failpoint, group)
     }
 
+    /// Like [`Self::aim`], with outages in which leaders lose their groups and regain them.
+    pub(super) fn aim_repeated_outage(&self, failpoint: Failpoint, group: GroupId) -> Duration {
+        self.start_fault(Fault::RepeatedOutage, failpoint, group)
+    }
+
     fn start_fault(&self, fault: Fault, failpoint: Failpoint, group: GroupId) -> Duration {
         let leader =
             self.overseer.leaders().into_iter().find_map(|(led, leader)| leader.filter(|_| led == group));
