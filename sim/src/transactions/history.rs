@@ -63,6 +63,8 @@ pub(crate) struct Operation {
     pub(crate) checked: BTreeSet<Constraint>,
     /// The constraint that this query validated, which holds from its snapshot on.
     pub(crate) establishes: Option<Constraint>,
+    /// The last commit timestamp that its coordinator got from the oracle.
+    pub(crate) allocated: Option<Timestamp>,
     /// Where it committed according to the logs, whatever its client was told.
     pub(crate) position: Option<Position>,
     /// By partition, the log index at which its intents or versions first appeared.
@@ -83,9 +85,11 @@ pub(crate) struct Position(pub(super) Timestamp, pub(super) Rank);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Snapshot,
-    /// Validation ignores what has already committed at its own timestamp, so the later commit is serialized first.
-    TwoPhase(Reverse<u64>),
-    OnePhase(u64),
+    /// A commit at a timestamp from the oracle, in one phase or two. Validation ignores what has already committed at that
+    /// timestamp, so the later commit is serialized first.
+    Allocated(Reverse<u64>),
+    /// A write at its partition's clock.
+    Clock(u64),
 }
 
 /// The concatenated pages of one read.
@@ -208,6 +212,7 @@ impl History {
             carries: Vec::new(),
             checked: BTreeSet::new(),
             establishes: None,
+            allocated: None,
             position: None,
             first_entries: BTreeMap::new(),
         });
@@ -229,10 +234,13 @@ impl History {
         let (id, position) = match (purpose, response) {
             (Purpose::Write(id), Response::Transaction(Ok(Outcome::Locked))) => (id, None),
             (Purpose::Write(id), Response::Transaction(Ok(Outcome::Committed(at)))) => {
-                (id, Some(Position(*at, Rank::OnePhase(sequence))))
+                let is_allocated = self.operations[id].allocated == Some(*at);
+                let rank =
+                    if is_allocated { Rank::Allocated(Reverse(sequence)) } else { Rank::Clock(sequence) };
+                (id, Some(Position(*at, rank)))
             }
             (Purpose::Write(id), Response::Transaction(Ok(Outcome::Decided(Some(at))))) => {
-                (id, Some(Position(*at, Rank::TwoPhase(Reverse(sequence)))))
+                (id, Some(Position(*at, Rank::Allocated(Reverse(sequence)))))
             }
             (
                 _,
@@ -256,7 +264,7 @@ impl History {
                     ExactlyOnce,
                     "operation {id} had the outcome {first:?}, and then {now:?}"
                 );
-                (id, Some(Position(report.number, Rank::OnePhase(sequence))))
+                (id, Some(Position(report.number, Rank::Clock(sequence))))
             }
         };
         let operation = &mut self.operations[id];

@@ -1,12 +1,13 @@
 use kotoba_db_cluster::{
     graph::mvcc::{Filter, ReadOp},
-    txn::Timestamp,
+    txn::{Outcome, Timestamp},
 };
 
 use super::{graph::Graph, *};
 use crate::{
     check::Check,
     transactions::{
+        cluster::{Purpose, Response},
         data::{Constraint, Content, Origin, Scalar},
         history::{Mutation, Observation, Rank, Read, Reply, SingleRead},
     },
@@ -42,7 +43,7 @@ fn serial() -> History {
         let (operation, commit) = (&mut history.operations[id], Timestamp(2 * id as u64 + 2));
         (operation.reads, operation.mutations) = (vec![scan(seen)], vec![creation(key)]);
         operation.snapshot = Some(Timestamp(commit.0 - 1));
-        operation.position = Some(Position(commit, Rank::OnePhase(0)));
+        operation.position = Some(Position(commit, Rank::Clock(0)));
         operation.reply = Some(Reply { time: 10, decision: Some(commit) });
         operation.checked.insert(UNIQUE);
         operation.first_entries.insert(0, id + 1);
@@ -69,6 +70,19 @@ fn write_skew_is_rejected() {
         history.operations[1].reads = vec![scan(&[])];
     });
     assert_eq!(skew, Some(Check::Serializability));
+}
+
+/// A partition below feature level 10 writes at the timestamp at which it has just validated another's commit.
+#[test]
+fn a_one_phase_commit_at_an_allocated_timestamp_precedes_earlier_entries_at_that_timestamp() {
+    let (mut history, at) = (History::default(), Timestamp(8));
+    let [validated, later] = [0, 1].map(|client| history.begin(Kind::Transaction, client, 0));
+    history.operations[validated].allocated = Some(at);
+    let committed = Response::Transaction(Ok(Outcome::Committed(at)));
+    for (sequence, id) in [(0, later), (1, validated)] {
+        history.on_entry((id, 1), sequence, Purpose::Write(id), &committed).unwrap();
+    }
+    assert!(history.operations[validated].position < history.operations[later].position);
 }
 
 #[test]

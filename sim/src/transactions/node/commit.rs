@@ -101,8 +101,9 @@ impl Commit {
                 }
                 Some(Output::AllocateTimestamp) => {
                     faults::stall(sim).await;
-                    coordinator
-                        .on_timestamp(window.insert(timestamps::allocate_for_commit(sim).await).through);
+                    let at = window.insert(timestamps::allocate_for_commit(sim).await).through;
+                    sim.with(|world| world.history.operations[self.id].allocated = Some(at));
+                    coordinator.on_timestamp(at);
                     faults::aim(sim, primary);
                 }
                 Some(Output::Validate(at)) => {
