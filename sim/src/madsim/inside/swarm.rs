@@ -54,8 +54,10 @@ pub(super) enum Feature {
     AbandonedCommits,
     /// Now and then a commit is applied, and its coordinator gets no response before the deadline.
     LostCommitResponses,
-    /// The first round has repeated outages, and new leaders' timestamps come late.
+    /// The first round has repeated outages, in which new leaders' timestamps arrive in later terms.
     UnstableLeaders,
+    /// New leaders often miss the deadline for their timestamps.
+    OverdueLeaderTimestamps,
     StorageDrills,
     /// The failure detectors get wrong measurements.
     FalseAlarms,
@@ -65,7 +67,7 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 25] = [
+    const ODDS: [(Self, u64, u64); 26] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
         (Self::RelationshipConstraints, 3, 0),
@@ -89,6 +91,7 @@ impl Feature {
         (Self::AbandonedCommits, 10, 0),
         (Self::LostCommitResponses, 6, 0),
         (Self::UnstableLeaders, 6, 0),
+        (Self::OverdueLeaderTimestamps, 4, 0),
         (Self::StorageDrills, 0, 2),
         (Self::FalseAlarms, 20, 12),
     ];

@@ -318,16 +318,18 @@ impl Failpoints {
         if let Some(hold) = holds.iter().find(applies) {
             return hold.wait();
         }
-        let has_unstable_leaders = self.profile.swarm.has(Feature::UnstableLeaders);
         // The allocation then fails, unless the oracle is on the same node.
-        if has_unstable_leaders && failpoint == Failpoint::Before(Step::LeaderTimestamp) && self.chance(250) {
+        if failpoint == Failpoint::Before(Step::LeaderTimestamp)
+            && self.profile.swarm.has(Feature::OverdueLeaderTimestamps)
+            && self.chance(600)
+        {
             self.cluster.note("leader-timestamps-overdue", &format!("n{} in {group}", node()));
             return pause(self.profile.request_timeout);
         }
         // A result from one term then arrives in a later one.
         if let (Failpoint::After(step), Some(until)) = (failpoint, self.striker.unstable_until())
-            && (is_rare || has_unstable_leaders && step == Step::LeaderTimestamp)
-            && self.chance(600)
+            && (step == Step::LeaderTimestamp && self.profile.swarm.has(Feature::UnstableLeaders)
+                || is_rare && self.chance(600))
         {
             let (trigger, release) = (Trigger::Repetition(node(), group, step), watch::Sender::new(()));
             return holds.push_mut(Hold { failpoint, scope: Scope::NoOther, until, trigger, release }).wait();
