@@ -92,6 +92,7 @@ def killed_midway(options, partitions, victim):
 
 
 def hot_counter(options):
+    """The rate of sixteen clients on one counter, against that of one client."""
     with Nodes(options) as nodes:
         nodes.start()
         run(nodes, "CREATE (:Counter {k: 1, n: 0})")
@@ -111,7 +112,7 @@ def hot_counter(options):
             print(f"{clients} clients: {rates[clients]:.0f} commits a second, longest call {max(waits):.2f} s", flush=True)
         assert sorted(results) == list(range(1, len(results) + 1))
         print(f"16 clients against one: {rates[16] / rates[1]:.2f}")
-        assert rates[16] >= 0.8 * rates[1]
+        return rates[16] / rates[1]
 
 
 def main():
@@ -120,7 +121,8 @@ def main():
     parser.add_argument("--only", choices=["counter", "size", "kill"])
     options = parser.parse_args()
     if options.only in (None, "counter"):
-        hot_counter(options)
+        # The machine's speed drifts by a tenth between the two phases of a run.
+        assert statistics.median(hot_counter(options) for _ in range(3)) >= 0.8
     for partitions in (1, 64):
         if options.only in (None, "size"):
             # A short run catches one moment of a machine whose speed drifts, so several surround the long one.
