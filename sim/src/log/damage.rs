@@ -64,8 +64,9 @@ impl World<'_> {
                 let is_cleared = |group: &GroupId| {
                     segment < newest || self.written_after.get(group) > Some(&(segment, offset as u64))
                 };
+                let has_mirror = self.failed_batches.get(&segment).is_none_or(|start| (*at as u64) < *start);
                 let records = match record.kind {
-                    RecordKind::HardState(_) => BTreeSet::new(),
+                    RecordKind::HardState(_) if has_mirror => BTreeSet::new(),
                     RecordKind::Entry(_, EntryKind::Normal) if offset >= at + RECORD_HEADER_BYTES => {
                         BTreeSet::new()
                     }

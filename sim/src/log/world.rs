@@ -50,6 +50,8 @@ pub(super) struct World<'r> {
     pub(super) applied: BTreeMap<GroupId, Index>,
     /// Where the writer was before each group's last batch.
     pub(super) written_after: BTreeMap<GroupId, (SegmentNumber, u64)>,
+    /// Where a batch began whose write failed. A recovery may keep it without its mirrors.
+    pub(super) failed_batches: BTreeMap<SegmentNumber, u64>,
     /// Numbers terms and payloads, so that no two are equal.
     pub(super) serial: u64,
     /// The serial at the last restart. Later payloads were cached.
@@ -99,6 +101,7 @@ impl<'r> World<'r> {
             submitted: Model::default(),
             applied: BTreeMap::new(),
             written_after: BTreeMap::new(),
+            failed_batches: BTreeMap::new(),
             serial: 0,
             serial_at_start: 0,
             has_lost_records: false,
@@ -208,7 +211,11 @@ impl<'r> World<'r> {
                 }
                 &[][..]
             }
-            Err(WriteError::Fault(_)) if exit.is_some() => &batch,
+            Err(WriteError::Fault(_)) if exit.is_some() => {
+                let (segment, _) = self.writer.tail();
+                self.failed_batches.insert(segment, if segment == tail.0 { tail.1 } else { 0 });
+                &batch
+            }
             Err(error) => return Err(violation(Check::Recovery, format!("a valid batch fails: {error}"))),
         };
         let Some((exit, situation)) = exit else { return Ok(()) };
