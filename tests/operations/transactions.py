@@ -121,7 +121,7 @@ def main():
     parser.add_argument("--only", choices=["counter", "size", "kill"])
     options = parser.parse_args()
     if options.only in (None, "counter"):
-        # The machine's speed drifts by a tenth between the two phases of a run.
+        # Even on an idle machine, the ratio of a single run varies by a tenth either way.
         assert statistics.median(hot_counter(options) for _ in range(3)) >= 0.8
     for partitions in (1, 64):
         if options.only in (None, "size"):
