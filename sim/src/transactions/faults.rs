@@ -96,6 +96,15 @@ pub(super) async fn hold_until_commit(sim: &Sim, permille: u32) {
     hold(sim, permille, |world| world.history.commits() > before).await;
 }
 
+/// May hold a commit until another has succeeded and left intents in its primary partition.
+pub(super) async fn overtake_commit(sim: &Sim, primary: usize) {
+    let (permille, before) = sim.with(|world| (world.profile.overtaken_commits, world.history.commits()));
+    let is_overtaken = |world: &mut World| {
+        world.history.commits() > before && !world.partitions[primary].leftovers().1.is_empty()
+    };
+    hold(sim, permille, is_overtaken).await;
+}
+
 async fn wait_for(sim: &Sim, has_happened: impl Fn(&mut World) -> bool) {
     let until = sim.now() + HOLD_STEPS_MAX;
     while !sim.with(|world| world.time > until || !world.has_faults() || has_happened(world)) {

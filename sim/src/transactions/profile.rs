@@ -2,6 +2,9 @@
 
 use crate::choice::{Chooser, Topic};
 
+/// A step that no run reaches. The upgrade begins when the faults end.
+const UNTIL_FAULTS_END: u64 = u32::MAX as u64;
+
 /// Which nodes lead the partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topology {
@@ -20,6 +23,8 @@ pub(crate) enum Mix {
     Points,
     /// Transactions delete nodes, and single writes link to them.
     Links,
+    /// Transactions read a node and write another of its partition. Half of them also write a second partition.
+    WriteSkew,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +63,10 @@ pub(crate) struct Profile {
     pub(crate) aimed_faults: u32,
     /// Elections that cut off a reader which has just met an intent, together with the leader.
     pub(crate) isolated_readers: u32,
+    /// Commits that wait for another: before they begin, or before they resolve their intents.
+    pub(crate) overtaken_commits: u32,
+    /// Proposals of a leader's cleanup that miss their deadline.
+    pub(crate) failed_cleanups: u32,
     pub(crate) coordinator_crashes: u32,
     pub(crate) stalls: u32,
     pub(crate) delays: u32,
@@ -80,7 +89,7 @@ impl Profile {
             Rebalancing => &[Full, Points, Points, Points],
         };
         let stalls = if topology == Distributed { [0, 0, 200] } else { [0, 400, 800] };
-        Self {
+        let profile = Self {
             topology,
             mix: choices.one_of(topic, 20, mixes),
             stalls: choices.one_of(topic, 21, &stalls),
@@ -102,10 +111,27 @@ impl Profile {
             random_faults: choices.one_of(topic, 14, &[0, 100, 400]),
             aimed_faults: choices.one_of(topic, 15, &[0, 15, 60]),
             isolated_readers: if choices.chance(topic, 62, 200) { 400 } else { 0 },
+            overtaken_commits: if choices.chance(topic, 63, 250) { 400 } else { 0 },
+            failed_cleanups: if choices.chance(topic, 64, 250) { 400 } else { 0 },
             coordinator_crashes: choices.one_of(topic, 16, &[0, 20, 80]),
             delays: choices.one_of(topic, 17, &[0, 40, 150]),
             duplicates: choices.one_of(topic, 18, &[0, 50, 300]),
             lost_responses: choices.one_of(topic, 19, &[0, 30, 120]),
+        };
+        if choices.chance(topic, 65, 100) { profile.before_upgrade() } else { profile }
+    }
+
+    /// Below the level of change rows, a one-phase commit needs point reads in the partition that it writes.
+    /// Other runs leave that level before such a commit meets a two-phase one.
+    const fn before_upgrade(self) -> Self {
+        Self {
+            upgrade: Some(UNTIL_FAULTS_END),
+            mix: Mix::WriteSkew,
+            partitions: 2,
+            nodes: 4,
+            singles: 150,
+            overtaken_commits: 400,
+            ..self
         }
     }
 }

@@ -41,6 +41,7 @@ impl Commit {
     /// Returns the decision, or `None` if it is unknown. Cleanup continues in the background.
     pub(crate) async fn run(self, sim: &Sim, plan: CommitPlan) -> Option<Decision> {
         faults::stall(sim).await;
+        faults::overtake_commit(sim, partition_of(plan.primary())).await;
         if sim.with(|world| world.profile.topology != Topology::Distributed) {
             match self.on_single_node(sim, &plan).await {
                 Some(Fate::Applied(Response::Transaction(Ok(Outcome::Committed(at))))) => {
@@ -119,6 +120,7 @@ impl Commit {
                 Some(Output::Answer(decision)) => {
                     answer.set(answer.get().or(Some(decision)));
                     faults::stall(sim).await;
+                    faults::hold_until_commit(sim, sim.with(|world| world.profile.overtaken_commits)).await;
                 }
                 None => {
                     let (number, outcome) = sim.until(|_| inbox.borrow_mut().pop_front()).await;

@@ -10,11 +10,12 @@ use kotoba_db_cluster::{
     placement::PartitionId,
     txn::{Attempt, Decision, Holder, Outcome, Record, Timestamp},
 };
-use kotoba_error::ClusterError;
+use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_isolation::recovery::{self, PartitionLogs};
 
 use super::{admission, propose, reader, replication::replica_at, session::Session};
 use crate::{
+    choice::Topic,
     situations::Situation,
     transactions::{
         cluster::{intact, partition_of},
@@ -69,7 +70,38 @@ impl PartitionLogs for Proposer<'_> {
     }
 }
 
-/// The leader's periodic cleanup of expired locks and records.
+/// Like [`Proposer`], but among faults a proposal may miss its deadline, before or after it took effect.
+struct CleanupProposer<'a>(Proposer<'a>);
+
+impl CleanupProposer<'_> {
+    async fn or_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, ClusterError> {
+        let happens = |permille| {
+            self.0.sim.with(|world| world.has_faults() && world.choices.chance(Topic::Message, 1, permille))
+        };
+        if !happens(self.0.sim.with(|world| world.profile.failed_cleanups)) {
+            return work.await;
+        }
+        if happens(300) {
+            work.await?;
+        }
+        Err(ClusterError::new(ErrorCode::UnknownOutcome, "the proposal missed its deadline"))
+    }
+}
+
+impl PartitionLogs for CleanupProposer<'_> {
+    async fn propose(&self, partition: PartitionId, entry: &Entry) -> Result<Outcome, ClusterError> {
+        self.or_timeout(self.0.propose(partition, entry)).await
+    }
+
+    async fn resolve(&self, partition: PartitionId, entry: &Entry) -> Result<(), ClusterError> {
+        self.or_timeout(self.0.resolve(partition, entry)).await
+    }
+}
+
+/// The leader's periodic cleanup of expired locks and records. The next round repeats what fails.
 pub(super) async fn clean_up(sim: Sim, partition: usize) {
     let (session, mut first_seen) = (Session::new(&sim, &format!("cleanup {partition}")), BTreeMap::new());
     loop {
@@ -84,13 +116,14 @@ pub(super) async fn clean_up(sim: Sim, partition: usize) {
         };
         records.retain(|(attempt, _)| has_expired(*attempt));
         holders.retain(|holder| has_expired(holder.attempt));
-        let (logs, partition) = (&Proposer { sim: &sim, session: &session }, PartitionId(partition as u32));
+        let (logs, partition) =
+            (&CleanupProposer(Proposer { sim: &sim, session: &session }), PartitionId(partition as u32));
         for (attempt, record) in records {
             let Record::Committed { at, others } = record else { continue };
-            recovery::complete(logs, partition, attempt, at, &others).await.expect("no proposal fails");
+            _ = recovery::complete(logs, partition, attempt, at, &others).await;
         }
         for holder in holders {
-            recovery::abort(logs, partition, holder).await.expect("no proposal fails");
+            _ = recovery::abort(logs, partition, holder).await;
         }
     }
 }

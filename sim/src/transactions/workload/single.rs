@@ -26,7 +26,7 @@ pub(super) async fn write(client: &Client) {
     let node = client.node();
     let kind = match client.mix() {
         Mix::Full => client.below(12),
-        Mix::Points => client.below(6),
+        Mix::Points | Mix::WriteSkew => client.below(6),
         Mix::Links if client.chance(700) => return create_edge(client).await,
         Mix::Links => client.below(12),
     };

@@ -30,6 +30,10 @@ pub(super) async fn query(client: &Client) {
 /// Runs a read-write transaction.
 pub(super) async fn update(client: &Client) -> End {
     let mut transaction = Transaction::begin(client, Kind::Transaction).await;
+    if client.mix() == Mix::WriteSkew {
+        write_skew(&mut transaction).await;
+        return transaction.commit().await;
+    }
     if client.chance(500) {
         transaction.only_looks_at(PROPERTIES.into_iter().filter(|_| client.chance(300)).collect());
     }
@@ -49,6 +53,22 @@ pub(super) async fn update(client: &Client) -> End {
         }
     }
     if constraints::hold(&mut transaction).await { transaction.commit().await } else { transaction.close() }
+}
+
+/// See [`Mix::WriteSkew`], whose runs have no constraints.
+async fn write_skew(transaction: &mut Transaction<'_>) {
+    let (client, read) = (transaction.client, transaction.client.node());
+    let other_node = |is_local: bool| {
+        let fits = |node: &Cid| {
+            *node != read && (client.partition_of(*node) == client.partition_of(read)) == is_local
+        };
+        (0..8).map(|_| client.node()).find(fits).unwrap_or(read)
+    };
+    transaction.get(read).await;
+    upsert(transaction, other_node(true)).await;
+    if client.chance(500) {
+        upsert(transaction, other_node(false)).await;
+    }
 }
 
 /// With this chance the transaction advances the projection to its snapshot.
