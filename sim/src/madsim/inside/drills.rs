@@ -71,6 +71,8 @@ pub(super) struct Drills {
     pub(super) conditions: Conditions,
     pub(super) dice: Dice,
     pub(super) client: Client,
+    /// Whether the first drill is a move, and every loss of a state takes the whole store and the placement map.
+    pub(super) loses_map: bool,
 }
 
 fn now() -> Duration {
@@ -108,10 +110,11 @@ impl Drills {
         let nodes = self.cluster.nodes();
         // The others need a quorum without the victim.
         let possible = if nodes.len() < 3 { &all[..3] } else { &all[..] };
-        for _ in 0..DRILLS {
+        for turn in 0..DRILLS {
             self.dice.with(|choices| choices.next_turn_of_faults());
             let Some(drawn) = self.below(possible.len() + 1).checked_sub(1) else { continue };
-            let (drill, victim) = (possible[drawn], &nodes[self.below(nodes.len())]);
+            let drill = if turn == 0 && self.loses_map && nodes.len() >= 3 { Move } else { possible[drawn] };
+            let victim = &nodes[self.below(nodes.len())];
             self.cluster.tell("drill", &format!("{drill:?} on {}", victim.name()));
             self.play(drill, victim).await.map_err(|Failure { check, message }| Failure {
                 check,
@@ -427,7 +430,8 @@ impl Drills {
         self.settle().await?;
         let hits_all = loss == Loss::Payloads && self.pick(&[false, true]);
         // One intact state is enough.
-        let second = (loss == Loss::State && self.pick(&[false, true])).then(|| 1 + victim.number % 3);
+        let second = (loss == Loss::State && !self.loses_map && self.pick(&[false, true]))
+            .then(|| 1 + victim.number % 3);
         for machine in self
             .cluster
             .nodes()
@@ -520,9 +524,11 @@ impl Drills {
     /// Damages the state of a partition, or loses the whole store. A node that loses the map's second copy too
     /// loses its votes, so only a sole victim may.
     fn damage_state(&self, machine: &Machine, groups: &[GroupId], is_sole_victim: bool) {
-        let damage = match self.pick(&[GroupId::META, self.pick(groups)]) {
+        let group =
+            if self.loses_map { GroupId::META } else { self.pick(&[GroupId::META, self.pick(groups)]) };
+        let damage = match group {
             GroupId::META => {
-                if self.pick(&[false, true]) && is_sole_victim {
+                if (self.loses_map || self.pick(&[false, true])) && is_sole_victim {
                     simulator::<Disks>().wipe(machine.id, Path::new(MAP_FILE));
                 }
                 groups.iter().copied().map(StoreDamage::Lost).collect()

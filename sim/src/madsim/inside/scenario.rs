@@ -184,7 +184,9 @@ impl Stage {
         {
             let (cluster, overseer) = (Arc::clone(&self.cluster), self.overseer.clone());
             let conditions = self.run.conditions.clone();
-            let drills = Drills { cluster, overseer, conditions, dice: dice.clone(), client: client.clone() };
+            let (dice, client, loses_map) =
+                (dice.clone(), client.clone(), profile.swarm.has(Feature::LostPlacementMap));
+            let drills = Drills { cluster, overseer, conditions, dice, client, loses_map };
             observer.spawn(drills.run()).await.expect("nobody kills the observer")?;
         }
         let clients = Clients::start(&self.cluster, profile, &registers, certificates, (dice, load));

@@ -59,6 +59,8 @@ pub(super) enum Feature {
     /// New leaders often miss the deadline for their timestamps.
     OverdueLeaderTimestamps,
     StorageDrills,
+    /// With storage drills: a node whose replicas have moved loses its store and its placement map.
+    LostPlacementMap,
     /// The failure detectors get wrong measurements.
     FalseAlarms,
     /// With databases: the default one changes its partitions, in place of the tenants of others.
@@ -67,7 +69,7 @@ pub(super) enum Feature {
 
 impl Feature {
     /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
-    const ODDS: [(Self, u64, u64); 26] = [
+    const ODDS: [(Self, u64, u64); 27] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),
         (Self::RelationshipConstraints, 3, 0),
@@ -93,6 +95,7 @@ impl Feature {
         (Self::UnstableLeaders, 6, 0),
         (Self::OverdueLeaderTimestamps, 4, 0),
         (Self::StorageDrills, 0, 2),
+        (Self::LostPlacementMap, 0, 3),
         (Self::FalseAlarms, 20, 12),
     ];
     /// The others need the shared graph.
@@ -162,6 +165,9 @@ impl Swarm {
         }
         if nodes.only_one {
             features.retain(|it| !matches!(it, Feature::FiniteDisks | Feature::UnstableLeaders));
+        }
+        if features.contains(&Feature::Constraints) && picker.one_in("single writes under constraints", 3) {
+            features.insert(Feature::SingleOperations);
         }
         if features.contains(&Feature::FiniteDisks) {
             features.remove(&Feature::BareQuorum);

@@ -18,7 +18,7 @@ use super::{
     statement::{self, Change, Projection, Statement, Write},
 };
 
-const LABELS: [Name; 3] = ["A", "B", "C"];
+pub(crate) const LABELS: [Name; 3] = ["A", "B", "C"];
 /// One is a prefix of the other.
 pub(super) const TYPES: [Name; 2] = ["R", "RS"];
 const NAMES: [Name; 2] = ["x", "y"];

@@ -289,6 +289,28 @@ impl Failpoints {
         })
     }
 
+    /// May delay a new leader's request for a timestamp. The allocation then fails, unless the oracle is on the same node.
+    fn delay_leader_timestamp(&self, failpoint: Failpoint, group: GroupId) -> Option<Waiting<()>> {
+        let is_due = failpoint == Failpoint::Before(Step::LeaderTimestamp)
+            && self.profile.swarm.has(Feature::OverdueLeaderTimestamps)
+            && self.chance(600);
+        is_due.then(|| {
+            self.cluster.note("leader-timestamps-overdue", &format!("n{} in {group}", node()));
+            pause(self.profile.request_timeout)
+        })
+    }
+
+    /// While leaders are unstable, may hold a step's result until the node repeats the step in a later term.
+    fn hold_until_later_term(&self, failpoint: Failpoint, group: GroupId, is_rare: bool) -> Option<Hold> {
+        let (Failpoint::After(step), Some(until)) = (failpoint, self.striker.unstable_until()) else {
+            return None;
+        };
+        let is_due = step == Step::LeaderTimestamp && self.profile.swarm.has(Feature::UnstableLeaders)
+            || is_rare && self.chance(600);
+        let (trigger, release) = (Trigger::Repetition(node(), group, step), watch::Sender::new(()));
+        is_due.then_some(Hold { failpoint, scope: Scope::NoOther, until, trigger, release })
+    }
+
     /// What a task waits for among faults.
     fn disturb(&self, failpoint: Failpoint, group: GroupId) -> Waiting<()> {
         let (is_rare, delay) = self.arrive(failpoint);
@@ -318,21 +340,11 @@ impl Failpoints {
         if let Some(hold) = holds.iter().find(applies) {
             return hold.wait();
         }
-        // The allocation then fails, unless the oracle is on the same node.
-        if failpoint == Failpoint::Before(Step::LeaderTimestamp)
-            && self.profile.swarm.has(Feature::OverdueLeaderTimestamps)
-            && self.chance(600)
-        {
-            self.cluster.note("leader-timestamps-overdue", &format!("n{} in {group}", node()));
-            return pause(self.profile.request_timeout);
+        if let Some(wait) = self.delay_leader_timestamp(failpoint, group) {
+            return wait;
         }
-        // A result from one term then arrives in a later one.
-        if let (Failpoint::After(step), Some(until)) = (failpoint, self.striker.unstable_until())
-            && (step == Step::LeaderTimestamp && self.profile.swarm.has(Feature::UnstableLeaders)
-                || is_rare && self.chance(600))
-        {
-            let (trigger, release) = (Trigger::Repetition(node(), group, step), watch::Sender::new(()));
-            return holds.push_mut(Hold { failpoint, scope: Scope::NoOther, until, trigger, release }).wait();
+        if let Some(hold) = self.hold_until_later_term(failpoint, group, is_rare) {
+            return holds.push_mut(hold).wait();
         }
         let is_new = reached.insert(failpoint);
         if is_new && strike_after.take_if(|count| reached.len() > *count).is_some() {

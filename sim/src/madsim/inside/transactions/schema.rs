@@ -16,7 +16,8 @@ use super::{
 use crate::{
     check::Check,
     serial::{
-        generator::CONSTRAINTS,
+        generator::{CONSTRAINTS, LABELS},
+        graph::Constraint,
         history::{Ending, Fact, Lifetime, NEVER, Observation},
         search::SearchIndex,
     },
@@ -45,6 +46,12 @@ impl Schema {
     /// Whether a constraint may be in the catalogue.
     pub(super) fn has(&self, which: usize) -> bool {
         self.0.iter().any(|it| it.lifetime.constraint == CONSTRAINTS[which] && it.lifetime.removed == NEVER)
+    }
+
+    /// A uniqueness constraint on nodes that may be in the catalogue.
+    pub(super) fn unique_on_nodes(&self) -> Option<usize> {
+        (0..LABELS.len())
+            .find(|&which| matches!(CONSTRAINTS[which], Constraint::Unique(..)) && self.has(which))
     }
 
     /// The next statement about a constraint, and the creation that it belongs to.

@@ -71,7 +71,8 @@ pub(super) async fn delete_node(worker: &Worker) {
 
 /// Creates nodes with few different values at once. The later ones queue up, and share a batch.
 pub(super) async fn compete(worker: &Worker, turn: &mut Turn) {
-    let (constraint, first) = (turn.generator.constraint(), turn.id);
+    let unique = worker.journal().schema.unique_on_nodes();
+    let (constraint, first) = (unique.unwrap_or_else(|| turn.generator.constraint()), turn.id);
     let start = |value| {
         let (worker, mut turn) = (worker.clone(), worker.begin_turn());
         let node = turn.generator.constrained_node(constraint, Value::Integer(value));

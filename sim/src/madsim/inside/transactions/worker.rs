@@ -203,7 +203,7 @@ impl Worker {
         }
         // Below that feature level, single writes have neither labels nor a causal order.
         if self.has(Feature::SingleOperations) && has_catalogue && turn.generator.one_in(2) {
-            if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(8) {
+            if self.has(Feature::Constraints) && is_about_constraints && turn.generator.one_in(3) {
                 return singles::compete(self, turn).await;
             }
             return singles::write(self, turn).await;
