@@ -135,6 +135,22 @@ fn a_full_disk_is_retried() {
 }
 
 #[test]
+fn a_flush_that_fails_after_a_full_disk_ends_the_member() {
+    let mut cluster = Cluster::of(1);
+    cluster.write("a");
+    // No replica waits for the write of a compaction, and none campaigns on a full disk.
+    cluster.process(1).storage.log.writer.disk_mut().refuse_writes(true);
+    cluster.compact();
+    cluster.run_until(|cluster| cluster.saw(1, |event| *event == Event::DiskFull(true)));
+    let disk = cluster.process(1).storage.log.writer.disk_mut();
+    disk.refuse_writes(false);
+    disk.fail_sync_after(0);
+    let later = cluster.now + Duration::from_secs(60);
+    cluster.run_until(|cluster| cluster.now > later || cluster.processes[&1].failure.is_some());
+    assert!(matches!(cluster.process(1).failure, Some(ReplicaError::Write(_))));
+}
+
+#[test]
 fn shutting_down_ends_every_kind_of_request() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();

@@ -52,11 +52,12 @@ impl<M: StateMachine, T> Engine<M, T> {
     }
 
     pub(super) fn not_written(&mut self, now: Now, batch: Vec<GroupWrite>, error: &WriteError) {
+        // A fault ends a full disk too. Replicas that do not campaign would never write again, and so never learn of it.
+        self.set_disk_full(*error == WriteError::Full);
         if *error != WriteError::Full {
             return self.replicas.written(&[self.writes.batch], Err(error.as_fault()));
         }
         self.writes.paused = Some(if mutant!(M225) { Vec::new() } else { batch });
-        self.set_disk_full(true);
         self.effects.timer(now.monotonic + RETRY_PAUSE, Step::RetryWrite);
     }
 
