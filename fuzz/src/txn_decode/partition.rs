@@ -8,7 +8,7 @@ use kotoba_db_cluster::{
     graph::{
         Effect, GraphError, GraphMachine, RequestId,
         digest::full_digest,
-        mvcc::{Filter, Found, ReadOp, ReadRequest, ReadResponse, Until, look},
+        mvcc::{Filter, Found, Names, ReadOp, ReadRequest, ReadResponse, Until, look},
         snapshot::{export, import},
         transaction::{Entry, entry_bytes},
     },
@@ -113,10 +113,10 @@ impl Partition {
             return situations.reach("a read blocked by a lock");
         }
         let mut request = ReadRequest { after: None, until: None, ..request.clone() };
-        let whole = self.read(&ReadRequest { until: Some(Until::End), ..request.clone() }).found;
+        let whole = self.read(&ReadRequest { until: Some(Until::End), ..request.clone() });
         // The number of pages stays small.
-        request.limit = request.limit.max(whole.len() as u32 / 8);
-        let mut paged = Vec::new();
+        request.limit = request.limit.max(whole.found.len() as u32 / 8);
+        let (mut paged, mut names) = (Vec::new(), Names::default());
         loop {
             let page = self.read(&request);
             let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
@@ -126,6 +126,8 @@ impl Partition {
                 "validation repeats a page"
             );
             paged.extend(page.found);
+            names.labels.extend(page.names.labels);
+            names.properties.extend(page.names.properties);
             if page.resume.is_none() {
                 break;
             }
@@ -133,7 +135,11 @@ impl Partition {
             request.after = page.resume;
             situations.reach("a read of several pages");
         }
-        assert_eq!(paged, whole, "the page size does not matter");
+        if matches!(request.question, ReadOp::Names { .. }) {
+            // Each page has an edge for each of its names, also if an earlier page had one.
+            paged.retain(|edge| whole.found.contains(edge));
+        }
+        assert_eq!((paged, names), (whole.found, whole.names), "the page size does not matter");
     }
 
     /// A replica that applies the log in one batch, and one that installs a snapshot, reach the same state.
