@@ -8,7 +8,9 @@ use kotoba_db_cluster::{
     graph::{
         Effect, GraphError, GraphMachine, RequestId,
         digest::full_digest,
-        mvcc::{Filter, Found, Names, ReadOp, ReadRequest, ReadResponse, Until, look},
+        mvcc::{
+            ChangeQuery, Filter, Found, HistoryQuery, Names, ReadOp, ReadRequest, ReadResponse, Until, look,
+        },
         snapshot::{export, import},
         transaction::{Entry, entry_bytes},
     },
@@ -44,6 +46,15 @@ pub(super) fn latest(question: ReadOp) -> ReadRequest {
         limit: u32::MAX,
         ignored: Vec::new(),
     }
+}
+
+/// Whether a response's `resume` is a result, and no position at which a next page begins.
+fn has_marker(question: &ReadOp, response: &ReadResponse) -> bool {
+    response.resume.as_deref().is_some_and(|resume| match question {
+        ReadOp::Changes(_) => resume == ChangeQuery::EXPIRED,
+        ReadOp::History(HistoryQuery::Earliest) | ReadOp::Candidates(_) => true,
+        _ => false,
+    })
 }
 
 impl Partition {
@@ -119,6 +130,9 @@ impl Partition {
         let (mut paged, mut names) = (Vec::new(), Names::default());
         loop {
             let page = self.read(&request);
+            if has_marker(&request.question, &page) {
+                return;
+            }
             let until = Some(page.resume.clone().map_or(Until::End, Until::Place));
             assert_eq!(
                 self.read(&ReadRequest { until, ..request.clone() }).found,
