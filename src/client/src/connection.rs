@@ -389,8 +389,14 @@ impl Client {
             request.acked_below = lock(&self.session.ids).acked_below();
             request.map_epoch = self.routes().epoch();
             let address = self.target(partition);
-            match self.attempt_write(&address, request.clone()).await {
-                Err(error) if failure::is_retryable(&error) => {
+            let response = self.attempt_write(&address, request.clone()).await;
+            let log_index = response.as_ref().map_or(0, |response| response.log_index);
+            let outcome = response.and_then(|response| {
+                let change = change_from_wire(response.change());
+                Ok((outcome_of(response)?, change))
+            });
+            match outcome {
+                Err(error) if trace.needs_retry(&error, log_index, || request.operation.clone()) => {
                     trace.note(error);
                     self.avoid(&address);
                 }
@@ -410,7 +416,7 @@ impl Client {
         &self,
         address: &str,
         request: v1::ClientRequest,
-    ) -> Result<(Receipt, Option<Change>), ClusterError> {
+    ) -> Result<v1::ClientResponse, ClusterError> {
         self.greet(address).await?;
         let mut service = self.shared.channels.service(address)?;
         let call = service.execute_operation(request);
@@ -424,8 +430,7 @@ impl Client {
             self.routes().learn_leader(PartitionId(response.partition), &response.leader_address);
         }
         self.hear_of_number(response.number);
-        let change = change_from_wire(response.change());
-        Ok((outcome_of(response)?, change))
+        Ok(response)
     }
 
     /// Asks nodes, one after the other, until one answers.

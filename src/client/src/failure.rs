@@ -1,9 +1,10 @@
 //! What a failed attempt means: whether to go on, and what to say when time is up.
 
+use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{
     error::{ClusterError, DISKS_FULL, Effect, ErrorCode, Retry, perhaps_done},
     net::failure::{DeliveryState, from_status, how_far},
-    wire::errors::CODE_KEY,
+    wire::{convert::operation_from_wire, errors::CODE_KEY},
 };
 use tonic::Status;
 
@@ -80,6 +81,36 @@ impl Trace {
         self.maybe_taken |= error.code().effect() == Effect::Unknown;
         self.handshakes_failed = if is_shut_out(&error) { self.handshakes_failed + 1 } else { 0 };
         self.last = Some(error);
+    }
+
+    /// Whether a failed attempt may have taken effect.
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.maybe_taken
+    }
+
+    /// Whether a write is retried after this error. `log_index` is that of the response, or 0.
+    ///
+    /// Only the partition's session knows what became of an earlier attempt. A node that refuses a retry without asking it, for lack
+    /// of memory or quota, must not end the call with "nothing took effect". A request that no node accepts may.
+    pub(super) fn needs_retry(
+        &self,
+        error: &ClusterError,
+        log_index: u64,
+        operation: impl FnOnce() -> Option<v1::Operation>,
+    ) -> bool {
+        let code = error.code();
+        let is_conclusive = || match code {
+            ErrorCode::Usage
+            | ErrorCode::MalformedCid
+            | ErrorCode::MalformedValue
+            | ErrorCode::NotANumber => true,
+            ErrorCode::TooLarge => operation()
+                .is_some_and(|operation| operation_from_wire(operation).is_err_and(|own| own.code() == code)),
+            // These concern all attempts: a queue knows the id, or the edge was written and its end node is gone.
+            ErrorCode::RequestReused | ErrorCode::EndpointMissing => true,
+            _ => code.effect() == Effect::Unknown,
+        };
+        is_retryable(error) || (self.maybe_taken && log_index == 0 && !is_conclusive())
     }
 
     /// Whether trying longer is in vain: no node of so many lets this client in.

@@ -26,12 +26,18 @@ pub(crate) enum Act {
     Answer,
     /// Carries it out, then the answer gets lost with the connection.
     LoseAnswer,
+    /// Carries it out, and keeps the stream open without its answer.
+    WithholdAnswer,
     /// Does nothing and says that the other node leads.
     Redirect,
     /// Does nothing and says so.
     NotNow,
     /// Refuses it for good.
     Refuse,
+    /// Refuses this attempt without asking the partition.
+    RefuseLocally(ErrorCode),
+    /// Passes on the partition's refusal, which has a log index.
+    RefuseInLog(ErrorCode),
 }
 
 /// One arrival of a request at a node.
@@ -132,7 +138,7 @@ impl Node {
             ..answer.clone()
         };
         match act {
-            Act::Answer | Act::LoseAnswer => {
+            Act::Answer | Act::LoseAnswer | Act::WithholdAnswer => {
                 // Exactly once: a repeat finds the first outcome.
                 memory.effects.insert((request.client_id.clone(), request.request_id));
                 let index = request.request_id;
@@ -143,7 +149,12 @@ impl Node {
                     log_index: index,
                     ..answer
                 };
-                (act == Act::Answer).then_some(done)
+                match act {
+                    Act::Answer => Some(done),
+                    // Request 0 is no write.
+                    Act::WithholdAnswer => Some(v1::ClientResponse::default()),
+                    _ => None,
+                }
             }
             Act::Redirect => {
                 let other = memory.addresses[(self.index + 1) % memory.addresses.len()].to_string();
@@ -151,6 +162,8 @@ impl Node {
             }
             Act::NotNow => Some(failed(ErrorCode::Unavailable)),
             Act::Refuse => Some(failed(ErrorCode::EndpointMissing)),
+            Act::RefuseLocally(code) => Some(failed(code)),
+            Act::RefuseInLog(code) => Some(v1::ClientResponse { log_index: 1, ..failed(code) }),
         }
     }
 }

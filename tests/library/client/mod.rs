@@ -91,6 +91,64 @@ async fn only_what_may_have_taken_effect_is_unknown() {
     assert!(lost.memory().arrivals.len() > 1 && idle.memory().arrivals.len() > 1, "both were repeated");
 }
 
+/// Scripts the attempts of one write, the last act for all further ones. A call and a pipeline must have the same outcome.
+async fn outcome_after(
+    acts: &[Act],
+    operation: v1::Operation,
+    deadline: Duration,
+) -> Result<String, ErrorCode> {
+    let start = || {
+        let acts = acts.to_vec();
+        Cluster::start(2, Box::new(move |_, _, before| acts[before.min(acts.len() - 1)]))
+    };
+    let called = client(&start().await, deadline).await.execute(operation.clone(), PARTITION).await;
+    let called = called.map(|receipt| receipt.cid).map_err(|error| error.code());
+    let (outcomes, options) =
+        (Outcomes::default(), PipelineOptions { deadline, ..PipelineOptions::default() });
+    let mut pipeline = Pipeline::start(&client(&start().await, deadline).await, options, collect(&outcomes));
+    pipeline.submit(Job::new(1, operation, PARTITION)).await.unwrap();
+    pipeline.finish().await.unwrap();
+    assert_eq!(outcomes.lock().unwrap()[&1], std::slice::from_ref(&called), "{acts:?}");
+    called
+}
+
+#[tokio::test]
+async fn a_local_refusal_does_not_settle_an_earlier_attempt() {
+    for code in
+        [ErrorCode::TooLarge, ErrorCode::QuotaExceeded, ErrorCode::NotFound, ErrorCode::ProtocolVersion]
+    {
+        let (lost, local) = (Act::LoseAnswer, Act::RefuseLocally(code));
+        assert_eq!(outcome_after(&[lost, local, Act::Answer], operation(), LONG).await, Ok("cid-1".into()));
+        assert_eq!(outcome_after(&[lost, local], operation(), SHORT).await, Err(ErrorCode::UnknownOutcome));
+        assert_eq!(outcome_after(&[lost, Act::RefuseInLog(code)], operation(), LONG).await, Err(code));
+        assert_eq!(outcome_after(&[Act::NotNow, local], operation(), LONG).await, Err(code));
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_request_is_refused_after_an_unknown_outcome_too() {
+    let create = v1::CreateNode { key: "k".repeat(100_000), ..Default::default() };
+    let oversized = v1::Operation { kind: Some(v1::operation::Kind::CreateNode(create)) };
+    for (operation, code) in [(oversized, ErrorCode::TooLarge), (operation(), ErrorCode::MalformedCid)] {
+        assert_eq!(
+            outcome_after(&[Act::LoseAnswer, Act::RefuseLocally(code)], operation, LONG).await,
+            Err(code)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_write_that_is_in_flight_at_a_pipelines_deadline_is_unknown() {
+    let cluster = Cluster::start(2, Box::new(|_, _, _| Act::WithholdAnswer)).await;
+    let (outcomes, options) =
+        (Outcomes::default(), PipelineOptions { deadline: SHORT, ..PipelineOptions::default() });
+    let mut pipeline = Pipeline::start(&client(&cluster, LONG).await, options, collect(&outcomes));
+    pipeline.submit(Job::new(1, operation(), PARTITION)).await.unwrap();
+    pipeline.finish().await.unwrap();
+    assert_eq!(outcomes.lock().unwrap()[&1], [Err(ErrorCode::UnknownOutcome)]);
+    assert_eq!(cluster.memory().effects.len(), 1);
+}
+
 #[tokio::test]
 async fn nobody_there_is_unavailable() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

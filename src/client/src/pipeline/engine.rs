@@ -13,6 +13,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::entities::change_from_wire,
 };
+use prost::Message as _;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until},
@@ -161,9 +162,9 @@ impl Engine {
         }
         self.lanes[lane].backoff = Backoff::default();
         self.client.hear_of_number(response.number);
-        let change = change_from_wire(response.change());
+        let (change, log_index) = (change_from_wire(response.change()), response.log_index);
         match outcome_of(response) {
-            Err(error) if failure::is_retryable(&error) => self.postpone(id, lane, error, now),
+            Err(error) if self.needs_retry(id, &error, log_index) => self.postpone(id, lane, error, now),
             Err(error)
                 if self.options.refusals == Refusals::Stop && error.code() != ErrorCode::SessionExpired =>
             {
@@ -181,6 +182,13 @@ impl Engine {
                 }
             }
         }
+    }
+
+    fn needs_retry(&mut self, id: u64, error: &ClusterError, log_index: u64) -> bool {
+        let Some(Flight { trace, message, .. }) = self.window.flight(id) else {
+            return failure::is_retryable(error);
+        };
+        trace.needs_retry(error, log_index, || v1::ClientRequest::decode(&message[..]).ok()?.operation)
     }
 
     /// *Not now*: another attempt after a pause. An answer of a lane that was already given up is old.
@@ -229,7 +237,9 @@ impl Engine {
         let (mut due, mut silent, mut dead) = (Vec::new(), Vec::new(), Vec::new());
         self.anything_waits = false;
         for (id, flight) in self.window.iter() {
-            if now - flight.began >= self.options.deadline {
+            // An attempt in flight may still take effect, so its answer or its timeout decides what the error says.
+            let is_undecided = matches!(flight.stage, Stage::Sent { .. }) && !flight.trace.is_in_doubt();
+            if now - flight.began >= self.options.deadline && !is_undecided {
                 dead.push(id);
                 continue;
             }
@@ -279,7 +289,8 @@ impl Engine {
         let acked_below = self.window.acked_below();
         let Some(flight) = self.window.flight(id) else { return };
         let (message, partition) = (flight.message.clone(), flight.partition);
-        let sent = self.lane_for(partition, now).filter(|&lane| {
+        let is_in_time = now - flight.began <= self.options.deadline;
+        let sent = self.lane_for(partition, now).filter(|_| is_in_time).filter(|&lane| {
             self.open(lane);
             self.lanes[lane].send(EncodedRequest { message, acked_below })
         });

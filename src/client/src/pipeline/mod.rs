@@ -51,7 +51,7 @@ pub enum Refusals {
 pub struct PipelineOptions {
     /// Writes in flight, at most [`STREAM_IN_FLIGHT_MAX`].
     pub in_flight: usize,
-    /// How long one write is tried before it is given up (60 s).
+    /// How long one write is tried before it is given up (60 s). An attempt in flight may first run to its own timeout.
     pub deadline: Duration,
     /// What a refusal means.
     pub refusals: Refusals,

@@ -424,7 +424,7 @@ impl Pipeline {
             }
             Ok(None) => {
                 let failure = in_flight.write.not_found();
-                self.fail(token, &failure);
+                self.give_up(token, &failure);
             }
             Err(failure) => self.not_known(token, failure),
         }
