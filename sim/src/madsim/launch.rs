@@ -396,7 +396,9 @@ impl Engine {
         history: Option<&Path>,
     ) -> Result<Told, LaunchError> {
         let mut command = self.command(seed);
-        command.arg("--tell-choices").env("KOTOBA_LOG", "kotoba_sim=info");
+        // Callers need the simulator's own events, whatever else the user asks for.
+        let filter = format!("kotoba_sim=info,{}", env::var("KOTOBA_LOG").unwrap_or_default());
+        command.arg("--tell-choices").env("KOTOBA_LOG", filter);
         if let Some(path) = history {
             command.arg("--history").arg(path);
         }
