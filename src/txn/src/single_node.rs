@@ -68,8 +68,17 @@ impl SingleNodeCommit {
     /// The commit timestamp, if the commit [holds](Self::holds). `known` is the highest timestamp that the node knows. The primary and
     /// all partitions that were read must [admit](ReadTracker::admit) it, and the [`Transact`](super::Entry::Transact) entry be
     /// appended, before anything else happens. The entry is never proposed again.
+    ///
+    /// `is_upgrading`: a partition has not yet applied the cluster's feature level. Without strides it would write at the admitted
+    /// timestamp, and so below a primary that commits at the next one.
     #[must_use]
-    pub fn timestamp(&self, now: AppendCounts, known: Timestamp, primary: &ReadTracker) -> Option<Timestamp> {
-        self.holds(now).then(|| known.max(primary.floor()))
+    pub fn timestamp(
+        &self,
+        now: AppendCounts,
+        known: Timestamp,
+        primary: &ReadTracker,
+        is_upgrading: bool,
+    ) -> Option<Timestamp> {
+        (self.holds(now) && (!is_upgrading || mutant!(M470))).then(|| known.max(primary.floor()))
     }
 }

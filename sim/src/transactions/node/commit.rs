@@ -17,7 +17,7 @@ use super::{
     propose,
     reader::Snapshot,
     session::{Session, Ticket},
-    timestamps,
+    timestamps, upgrade,
 };
 use crate::{
     choice::Topic,
@@ -150,7 +150,9 @@ impl Commit {
             {
                 return None;
             }
-            let timestamp = rule.timestamp(world.append_counts, world.oracle.highest, read_tracker)?;
+            let is_upgrading = world.partitions.iter().any(|it| it.level() < upgrade::cluster_level(world));
+            let timestamp =
+                rule.timestamp(world.append_counts, world.oracle.highest, read_tracker, is_upgrading)?;
             for partition in reads.partitions().map(partition_of).filter(|_| !mutant!(M210)).chain([primary])
             {
                 world.partitions[partition].leader.read_tracker.admit(timestamp);

@@ -7,6 +7,7 @@ use crate::{
     transactions::{
         cluster::{Proposal, Purpose},
         executor::Sim,
+        profile::Topology,
         world::World,
     },
 };
@@ -14,7 +15,7 @@ use crate::{
 /// The last level at which commits repeat their reads.
 const BEFORE_CHANGE_ROWS: u32 = 8;
 
-pub(crate) fn first_level(world: &World) -> FeatureLevel {
+pub(crate) fn cluster_level(world: &World) -> FeatureLevel {
     if world.has_change_rows { FeatureLevel::CURRENT } else { FeatureLevel::common(BEFORE_CHANGE_ROWS) }
 }
 
@@ -33,6 +34,14 @@ pub(crate) async fn run(sim: Sim) {
 
 async fn raise(sim: Sim, partition: usize) {
     sim.sleep(sim.with(|world| world.choices.below(Topic::Tardy, 2, 1_500))).await;
+    // A single-node commit must meet partitions of different levels.
+    if sim.with(|world| {
+        world.profile.topology != Topology::Distributed && world.choices.chance(Topic::Tardy, 9, 300)
+    }) {
+        while sim.with(|world| world.has_faults()) {
+            sim.sleep(100).await;
+        }
+    }
     let payload = level_entry(FeatureLevel::CURRENT);
     let proposal =
         Proposal { partition, payload, reach: WriteScope::All, purpose: Purpose::Other, name: "Level" };

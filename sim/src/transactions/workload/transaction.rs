@@ -79,7 +79,7 @@ impl<'c> Transaction<'c> {
             reads: Reads::new(
                 &Pool::new(usize::MAX),
                 usize::MAX,
-                sim.with(|world| upgrade::first_level(world)),
+                sim.with(|world| upgrade::cluster_level(world)),
             ),
             properties: PropertySet::All,
             known: BTreeMap::new(),

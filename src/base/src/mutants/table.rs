@@ -955,4 +955,6 @@ mutants! {
         "a commit that is under way";
     M469 Node Safety "a gap in the archive drops the idle range before it",
         "a long outage of the store that begins while nothing is written";
+    M470 Transactions Safety "a single-node commit does not wait until all partitions have the cluster's feature level",
+        "an upgrade, and a write to a partition that was read and has no strides yet";
 }

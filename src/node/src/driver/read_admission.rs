@@ -195,10 +195,13 @@ impl<V: Send + 'static> Driver<V> {
             self.replicas.node().replica(group).is_some_and(is_only_voter)
                 && self.groups.get(&group).is_some_and(|state| state.led.is_some() && state.has_clock())
         });
+        let level = self.shared.level();
+        let is_upgrading = (layout.id.groups(layout.partitions))
+            .any(|group| self.groups.get(&group).is_some_and(|state| state.level < level));
         let read_tracker =
             self.read_tracker(primary).filter(|read_tracker| leads_all && read_tracker.takes_writes());
         let timestamp = read_tracker.and_then(|read_tracker| {
-            single_node.timestamp(*database.append_counts(), database.known(), read_tracker)
+            single_node.timestamp(*database.append_counts(), database.known(), read_tracker, is_upgrading)
         });
         let Some(timestamp) = timestamp else {
             return drop(reply.send(Err(RequestError::Refused(Refusal::NotLeader(None)))));

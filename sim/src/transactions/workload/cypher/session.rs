@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
                 coordinator: client.id.into(),
                 number: id as u64,
             },
-            level: client.sim.with(|world| upgrade::first_level(world)),
+            level: client.sim.with(|world| upgrade::cluster_level(world)),
             bytes_max: usize::MAX,
             batch_input_bytes_max: usize::MAX,
             sends_ids: false,
