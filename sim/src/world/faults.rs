@@ -72,6 +72,7 @@ impl<M: StateMachine> World<M> {
     pub(super) fn fail_flush(&mut self, at: usize) {
         if let Some(process) = &mut self.hosts[at].process {
             process.storage.log.writer.disk_mut().fail_sync_after(0);
+            process.flush_fails = true;
             self.situations.count(Situation::FlushFailed);
         }
     }

@@ -126,6 +126,8 @@ pub(crate) struct Process<M: StateMachine> {
     pub(crate) queued: Vec<Submitted>,
     /// What the disk is writing.
     pub(crate) writing: Option<Submission>,
+    /// The next flush of the log fails.
+    pub(crate) flush_fails: bool,
     /// Counts what the disk was given.
     pub(crate) batch: u64,
     /// Other tasks that have not completed.

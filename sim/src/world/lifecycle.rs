@@ -179,6 +179,7 @@ impl<M: StateMachine> World<M> {
             groups: hosted,
             queued: Vec::new(),
             writing: None,
+            flush_fails: false,
             batch: 0,
             tasks: 0,
             tickets: Tickets::default(),

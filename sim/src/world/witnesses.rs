@@ -125,9 +125,12 @@ fn order(position: &Position) -> (u64, u64) {
 
 /// Where the log of a host's replica ends. Of what a crash may have torn `most` or least counts.
 fn last_of<M: StateMachine>(host: &Host<M>, group: GroupId, most: bool) -> Position {
-    if let Some(replica) = host.process.as_ref().and_then(|process| process.node().replica(group)) {
-        // What a disk that failed was given may be gone.
-        let sure = most || replica.role().role != RoleKind::Faulted;
+    if let Some(process) = &host.process
+        && let Some(replica) = process.node().replica(group)
+    {
+        // Entries may be lost if their flush has failed, or will once a full disk has space.
+        let loses_batch = process.flush_fails && process.writing.is_some();
+        let sure = most || (replica.role().role != RoleKind::Faulted && !loses_batch);
         return if sure { replica.last() } else { Position::ZERO };
     }
     let kept = host.kept.as_ref().map(|(before, after)| if most { after } else { before });
