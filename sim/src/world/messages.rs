@@ -245,7 +245,8 @@ impl<M: StateMachine> World<M> {
         }
         let answers =
             matches!(message.body, Body::AppendReply(_) | Body::BeatReply(_) | Body::SnapshotReply(_));
-        if answers && message.term == replica.role().term {
+        // A replica that lacks entries also asks earlier members, whose host may have another replica by now.
+        if answers && message.to == replica.id() && message.term == replica.role().term {
             hosted.answered.insert(message.from, self.now);
         }
         let is_free = host.damage == Damage::None
