@@ -74,7 +74,17 @@ pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Opt
     };
     let (digest, count) = full_digest(&store, GROUP).expect("in memory");
     assert_eq!((digest, count), (header.digest, rows.len() as u64), "what was imported is what was sent");
-    assert_eq!(exported(&store).concat(), stream, "an imported stream is exported unchanged");
+    let export = exported(&store);
+    let stored = rows_in(&export);
+    assert_eq!(stored.len(), rows.len(), "every imported row is exported");
+    // A varint with padding is stored without it.
+    let normalised = rows.iter().zip(stored).map(|((key, sent), (_, stored))| {
+        let sum = |value: &[u8]| snapshot_item_sum(version, key, value);
+        let was_padded = version == 2 && stored.len() < sent.len() && sum(&stored) == sum(sent);
+        (key.clone(), if was_padded { stored } else { sent.clone() })
+    });
+    let expected = stream_of(version, &Vec::from_iter(normalised), header.position);
+    assert_eq!(export.concat(), expected, "an imported stream is exported unchanged");
     assert_eq!(applied(&store, GROUP).expect("in memory").map(|applied| applied.digest), Some(digest));
     situations.reach(if changes == 0 {
         "a snapshot imported"
