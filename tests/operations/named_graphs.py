@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from copies import fill, transfers
 from databases import NODES, Tenants, alone, column, refused
+from neo4j.exceptions import Neo4jError
 from nodes import arguments, until
 
 GRAPHS = "CALL gds.graph.list() YIELD graphName"
@@ -64,7 +65,7 @@ def a_node_with_a_full_disk_learns_of_a_step(cluster, _):
     column(healthy, "neo4j", EMBED, name="full")
     assert column(healthy, "neo4j", "CALL gds.degree.write('g', {writeProperty: 'degree'}) YIELD nodePropertiesWritten") == [2000]
     ballast.unlink()
-    # A sick node is also `up`, and a copy is cancelled until the others have heard of its free space.
+    # A sick node is also `up`.
     until("the node has recovered", lambda: not any(node.get("sick") for node in cluster.status()["nodes"]))
     assert column(cluster.driver(2, "bolt"), "neo4j", CHECKSUM, name="full") == column(healthy, "neo4j", CHECKSUM, name="full")
 
@@ -74,9 +75,20 @@ def copies_have_the_results_but_no_named_graph(cluster, driver):
         assert column(driver, name, GRAPHS) == []
         assert column(driver, name, "MATCH (a:Account) RETURN sum(a.degree)") == [40_000]
 
+    # The others hear of a node's free space a little later than of its recovery.
+    def branch():
+        try:
+            alone(driver, "system", "CREATE DATABASE trial FROM neo4j")
+        except Neo4jError as error:
+            if "n2 has no room" not in error.message:
+                raise
+            alone(driver, "system", "DROP DATABASE trial IF EXISTS")
+            return False
+        return True
+
     assert column(driver, "neo4j", GRAPHS) == ["g"]
     cluster.run("backup", cluster.directory / "backup")
-    alone(driver, "system", "CREATE DATABASE trial FROM neo4j")
+    until("a copy has room", branch)
     check(driver, "trial")
     cluster.kill(*range(NODES))
     cluster.restore("backup")
