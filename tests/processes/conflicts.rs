@@ -323,3 +323,23 @@ async fn batches_stream_their_input_from_the_first_snapshot() {
     );
     cluster.finish();
 }
+
+/// Otherwise `db.changes($from, $to)` at a fenced snapshot below `$to` would miss that commit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_later_commit_lands_below_the_result_of_db_timestamp() {
+    let (_cluster, bolt) = start(3, 1, &[]).await;
+    let mut drivers = Vec::from_iter(bolt.iter().map(|address| driver(address)));
+    for round in 0..30 {
+        let (writer, reader) = (round % 3, (round + 1) % 3);
+        drivers[writer].ask(BEGIN, &[map(&[])]).unwrap();
+        drivers[writer].run(&format!("CREATE (:Late {{round: {round}}})"), &[]).unwrap();
+        let told = drivers[reader]
+            .run("CALL db.timestamp() YIELD timestamp RETURN 'at<' + toString(timestamp) + '>' AS told", &[])
+            .unwrap();
+        let (at, _) = told.split_once("at<").unwrap().1.split_once('>').unwrap();
+        drivers[writer].ask(COMMIT, &[]).unwrap();
+        let count = format!("AS OF {at} MATCH (n:Late) RETURN '<' + toString(count(n)) + '>' AS told");
+        let told = drivers[reader].run(&count, &[]).unwrap();
+        assert!(told.contains(&format!("<{round}>")), "round {round}: {told}");
+    }
+}

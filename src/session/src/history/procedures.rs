@@ -60,10 +60,11 @@ impl Transaction {
             GraphProcedure::Changes => return self.changes(arguments, after).await,
             GraphProcedure::Timestamp => {
                 self.core.observe_timestamp();
-                vec![vec![
-                    integer(self.core.timestamp()),
-                    point_in_time::time_of(self.core.timestamp(), &*manager.anchors().await),
-                ]]
+                // A later reader may have a lower, fenced snapshot. Its `db.changes` up to this timestamp is complete only if no
+                // commit lands between the two, so the partitions admit it now.
+                let timestamp = self.core.timestamp();
+                Box::pin(manager.closing.admit_any_round(timestamp, timestamp)).await;
+                vec![vec![integer(timestamp), point_in_time::time_of(timestamp, &*manager.anchors().await)]]
             }
             GraphProcedure::Revert => {
                 let (selection, given) = self.selection(arguments).await?;

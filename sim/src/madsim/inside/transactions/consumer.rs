@@ -10,6 +10,7 @@ use kotoba_db_cluster::{
 use madsim::time::sleep;
 
 use super::{
+    super::clients::now,
     journal::Phase,
     worker::{WAIT_TIMEOUT, Worker, within},
 };
@@ -124,6 +125,8 @@ impl Consumer {
         parameters: [(&str, Value); N],
     ) -> Result<Vec<Vec<Value>>, ClusterError> {
         let parameters = Map::from_iter(parameters.map(|(name, value)| (name.into(), value)));
-        self.worker.client.cypher(text, &parameters).await.map(|Records { rows, .. }| rows)
+        let rows = self.worker.client.cypher(text, &parameters).await.map(|Records { rows, .. }| rows);
+        tracing::debug!(target: "kotoba_sim", "{} the feed's consumer: {text:?} {parameters:?}: {rows:?}", now());
+        rows
     }
 }
