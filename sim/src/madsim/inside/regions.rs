@@ -375,12 +375,19 @@ impl Stage<'_> {
 
     /// Learners go on answering and say how old that is; nobody takes a write.
     async fn lose_all_voters(&mut self) -> Result<(), Failure> {
+        // This leaves the projection in B behind the safe timestamp, and its next refresh finds no oracle.
+        self.cypher(B, TOTAL, QueryOptions::default()).await?;
+        self.write_cypher(TRANSFER).await?;
+        self.cypher(A, TOTAL, QueryOptions::eventual(Some(Duration::from_millis(1)))).await?;
         self.write(A).await?;
         sleep(Duration::from_millis(300)).await;
         self.read(B, v1::Consistency::Eventual).await?;
         sleep(Duration::from_millis(100)).await;
         self.switch_off(A);
-        sleep(Duration::from_secs(10)).await;
+        sleep(Duration::from_secs(1)).await;
+        let (took, _) = self.cypher(B, TOTAL, QueryOptions::eventual(None)).await?;
+        self.figure("A lost for 1 s: Cypher in B", took, 0..500 + SLACK)?;
+        sleep(Duration::from_secs(9).saturating_sub(took)).await;
         let (took, age) = self.read(B, v1::Consistency::Eventual).await?;
         self.figure("A lost for 10 s: eventual read in B", took, 0..5)?;
         self.figure("  its age", age, 10_000..10_500)?;

@@ -178,6 +178,7 @@ impl Builder {
         let is_too_large = pause.is_some_and(|pause| pause >= REBUILD);
         status.send_if_modified(|status| {
             (status.busy_since, status.has_failed, status.is_too_large) = (None, has_failed, is_too_large);
+            status.closed_round = None;
             pause.is_some()
         });
         let retained = self.retained.charge(manager);
@@ -235,7 +236,10 @@ impl Builder {
         let fence_index = fence.as_ref().map(|standing| standing.fence.index());
         let is_closed = timestamp <= manager.closing.safe_timestamp();
         let admission = match is_closed {
-            true => manager.closing.closed_round(timestamp, since.unwrap_or_default()),
+            true => {
+                manager.projection.status.send_modify(|status| status.closed_round = Some(timestamp));
+                manager.closing.closed_round(timestamp, since.unwrap_or_default())
+            }
             false => manager.reads.admit_round(timestamp, since.unwrap_or_default(), fence_index).await,
         };
         let fence = fence.filter(|_| admission.is_fenced_snapshot());

@@ -50,7 +50,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(20);
 const LOOKUP_WAIT: Duration = Duration::from_micros(250);
 /// How long a costly statement waits for a round or a build.
 const LONG_WAIT: Duration = Duration::from_secs(10);
-/// How long a weak reader waits for a round that was under way when it came.
+/// How long a weak reader waits for work of the builder that may need the leaders.
 const CLOSED_WAIT: Duration = Duration::from_millis(500);
 /// How long after its last reader the projection stops following writes.
 const IDLE_AFTER: Duration = Duration::from_secs(300);
@@ -84,6 +84,8 @@ struct Status {
     snapshot: Option<Arc<ProjectionSnapshot>>,
     /// When the work began that the builder is busy with.
     busy_since: Option<Instant>,
+    /// The timestamp of the current round, if that is closed and so needs no leader.
+    closed_round: Option<Timestamp>,
     /// How long the leaders took to answer in the last round.
     round_trip: Duration,
     /// The last round failed. Statements read the store, which may need fewer partitions.
@@ -186,9 +188,11 @@ impl ProjectionService {
         wait: ProjectionWait,
     ) -> Option<Arc<ProjectionSnapshot>> {
         let (mut status, began) = (self.status.subscribe(), Instant::now());
-        // A reader that needs no leader must not wait long for a round that does.
-        let round_began = match (wait, &*status.borrow()) {
-            (ProjectionWait::Closed(_), Status { snapshot: Some(_), busy_since, .. }) => *busy_since,
+        // A reader that needs no leader waits long only for the first build, or for a closed round that reaches its timestamp.
+        let closed_deadline = match (wait, &*status.borrow()) {
+            (ProjectionWait::Closed(_), Status { snapshot: Some(_), busy_since, .. }) => {
+                Some(busy_since.unwrap_or(began) + CLOSED_WAIT)
+            }
             _ => None,
         };
         loop {
@@ -199,7 +203,7 @@ impl ProjectionService {
                 }
                 let since = status.busy_since.unwrap_or(began);
                 let short = since.min(began) + SHORT_WAIT + 3 * status.round_trip;
-                match wait {
+                let until = match wait {
                     _ if status.is_too_large || status.has_failed || status.veto.is_some() => began,
                     ProjectionWait::Statement(Benefit::Large) | ProjectionWait::Closed(Benefit::Large) => {
                         since + LONG_WAIT
@@ -208,9 +212,12 @@ impl ProjectionService {
                         short + LOOKUP_WAIT * count as u32
                     }
                     _ => short,
+                };
+                match closed_deadline {
+                    Some(deadline) if status.closed_round < Some(timestamp) => until.min(deadline),
+                    _ => until,
                 }
             };
-            let until = round_began.map_or(until, |began| until.min(began + CLOSED_WAIT));
             self.demand.send_if_modified(|demand| {
                 demand.last_reader = Some(began);
                 demand.raise(timestamp)
