@@ -22,6 +22,10 @@ pub(super) struct CatchUps {
 }
 
 impl CatchUps {
+    pub(super) const fn is_throttling(&self) -> bool {
+        self.allowance.is_some()
+    }
+
     /// Whether a proposal may be made in this round.
     pub(super) fn admits(&mut self, group: GroupId, bytes: u64) -> bool {
         let Some(left) = self.allowance.filter(|_| self.throttled.contains(&group)) else {

@@ -121,6 +121,10 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn look_at_log(&mut self) {
         let newest = self.wal.metrics().newest_segment.load(Relaxed);
         if std::mem::replace(&mut self.housekeeping.segment, newest) != newest && self.log_is_long() {
+            // Pacing also grants a round's allowance, so it must not be repeated while writes are throttled.
+            if !self.catch_ups.is_throttling() {
+                self.pace_catch_ups(&Vec::from_iter(self.groups.keys().copied()));
+            }
             self.persist_when_due();
         }
     }
