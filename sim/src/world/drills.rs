@@ -201,7 +201,7 @@ impl<M: StateMachine> World<M> {
         hosts.iter().for_each(|&at| self.heal(at));
         let marks: Vec<_> =
             self.ledgers.iter().map(|(&group, ledger)| (group, ledger.last().index)).collect();
-        if !self.run_while(RECOVERY_NANOS, |world| world.first_behind(&hosts, &marks).is_some())
+        if !self.run_to_deadline(RECOVERY_NANOS, |world| world.first_behind(&hosts, &marks).is_some())
             && self.violation.is_none()
         {
             self.fail(

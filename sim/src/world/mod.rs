@@ -21,7 +21,7 @@
 //! | `network`, `packet`, `clock` | links, messages, clocks |
 //! | `clients`, `outcomes` | who asks, and what they are told |
 //! | `faults`, `members` | what goes wrong, and what operators do |
-//! | `phases` | a run from beginning to end |
+//! | `phases`, `deadline` | a run from beginning to end, and how long recovery may take |
 //! | `drills` | sequences of faults after the last phase |
 //! | `audit`, `work` | comparisons with the disks, the work limit |
 //! | `picture` | what a picture of the run shows |
@@ -34,6 +34,7 @@ mod audit;
 mod clients;
 mod clock;
 mod damage;
+mod deadline;
 mod drills;
 mod event;
 mod faults;
@@ -96,6 +97,7 @@ pub(crate) use clients::FIRST_WAY;
 
 use agenda::Agenda;
 use clients::Clients;
+use deadline::TransferAllowance;
 use event::Event;
 use host::Host;
 use network::Network;
@@ -196,6 +198,7 @@ pub struct World<M: StateMachine> {
     operators: bool,
     /// Hosts that stay down.
     excluded: BTreeSet<usize>,
+    transfer_allowance: TransferAllowance,
 }
 
 impl<M: StateMachine> World<M> {
@@ -256,6 +259,7 @@ impl<M: StateMachine> World<M> {
             insist: None,
             operators: true,
             excluded: BTreeSet::new(),
+            transfer_allowance: TransferAllowance::default(),
             profile,
             hosting,
             choices,

@@ -89,7 +89,7 @@ impl<M: StateMachine> World<M> {
         let longest = super::network::nanos(liveness::WAIT_TIMEOUT);
         let is_idle =
             |world: &Self| world.clients.liveness.first_idle(world.genesis.keys().copied()).is_some();
-        if !self.run_while(longest, is_idle) && self.violation.is_none() {
+        if !self.run_to_deadline(longest, is_idle) && self.violation.is_none() {
             let groups = self.genesis.keys().copied();
             let verdict =
                 self.clients.liveness.check(groups, &format!("hosts {core:?}"), |_| self.describe());
@@ -98,7 +98,7 @@ impl<M: StateMachine> World<M> {
         // Nobody of the core is left behind, either.
         let marks: Vec<_> = self.ledgers.iter().map(|(&group, it)| (group, it.last().index)).collect();
         let is_behind = |world: &Self| world.first_behind(&core, &marks).is_some();
-        if !self.run_while(AGREED_NANOS, is_behind)
+        if !self.run_to_deadline(AGREED_NANOS, is_behind)
             && self.violation.is_none()
             && let Some((group, host)) = self.first_behind(&core, &marks)
         {
@@ -145,7 +145,7 @@ impl<M: StateMachine> World<M> {
         self.clients.open = false;
         self.run_while(self.longest_wait(), |world| !world.clients.is_idle());
         self.restart_at_rest();
-        if !self.run_while(AGREED_NANOS, |world| world.agrees().is_err()) && self.violation.is_none() {
+        if !self.run_to_deadline(AGREED_NANOS, |world| world.agrees().is_err()) && self.violation.is_none() {
             let verdict = self.agrees().map_err(|Violation { check, message }| {
                 Violation::new(check, format!("{message}: {}", self.describe()))
             });

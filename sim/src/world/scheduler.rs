@@ -181,6 +181,7 @@ impl<M: StateMachine> World<M> {
                 self.call(at, |engine, _| engine.abort_transfer(group, position).map(abort));
                 return self.look_at_group(at, group);
             }
+            (&Step::ChunksStored(group, _, offset), _) => self.transfer_allowance.stored(at, group, offset),
             // A change of members may need voters that are down for good.
             (Step::Promote(_), _) if !self.operators => {
                 return self.agenda.plan(self.now + super::members::EVERY_NANOS, self.step_event(at, step));
