@@ -11,6 +11,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from statistics import mean
 
 from neo4j import GraphDatabase
 from neo4j.exceptions import ClientError, DriverError, Neo4jError
@@ -25,6 +26,8 @@ write_buffer_bytes = 8388608
 """
 OWN = "MATCH (n:Item {owner: $owner})"
 NODES_MAX = 30
+# Disk use swings by a factor of two within a minute, with log segments, compactions and snapshots. Only means of many samples show a trend.
+QUARTER_SAMPLES = 150
 
 parser = arguments(__doc__)
 parser.add_argument("--minutes", type=float, default=20)
@@ -171,9 +174,10 @@ with Cluster() as cluster, ThreadPoolExecutor(6) as pool:
         task.add_done_callback(lambda _: stop.set())
     samples = []
     try:
-        while len(samples) < 20 and not stop.wait(3 * options.minutes):
+        while len(samples) < 4 * QUARTER_SAMPLES and not stop.wait(15 * options.minutes / QUARTER_SAMPLES):
             samples.append(cluster.usage())
-            print(f"{5 * len(samples)} %: memory and disk {samples[-1]} MiB, {dict(done)}", flush=True)
+            if len(samples) % (QUARTER_SAMPLES // 5) == 0:
+                print(f"{25 * len(samples) // QUARTER_SAMPLES} %: memory and disk {samples[-1]} MiB, {dict(done)}", flush=True)
     finally:
         stop.set()
     for task in tasks:
@@ -182,5 +186,7 @@ with Cluster() as cluster, ThreadPoolExecutor(6) as pool:
     check_restore(cluster)
     assert cluster.logged("panicked") == [] and done["replicas rebuilt"] > 0
     for name, series in zip(("memory", "disk"), zip(*samples, strict=True), strict=True):
-        assert max(series[15:]) <= 1.25 * max(series[5:10]), f"{name} keeps growing: {series}"
+        quarters = [round(mean(series[start:start + QUARTER_SAMPLES]), 1) for start in range(0, len(series), QUARTER_SAMPLES)]
+        print(f"mean {name} by quarter: {quarters} MiB")
+        assert quarters[3] <= 1.25 * quarters[1], f"{name} keeps growing"
     print("passed")
