@@ -7,10 +7,10 @@ use kotoba_db_cluster::raft::GroupId;
 use super::World;
 use crate::{history::TrueTime, machine::StateMachine};
 
-/// The time allowed for a chunk. Without faults one takes about a millisecond; a sender that waits for heartbeats is too slow.
+/// The time allowed for a write of chunks. Without faults a chunk takes about a millisecond; a sender that waits for heartbeats is too slow.
 const CHUNK_NANOS: TrueTime = 5_000_000;
 
-/// The time by which snapshot transfers extend a deadline. Only a chunk past the receiver's highest offset counts, so a transfer
+/// The time by which snapshot transfers extend a deadline. Only a write past the receiver's highest offset counts, so a transfer
 /// that restarts forever still misses the deadline.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransferAllowance {
