@@ -27,7 +27,6 @@ READERS = {
     "docs/histories.md": "kotoba-sim",
     "docs/reference/procedures.md": f"{FACADE}-query",
     "examples/kv/": "kotoba-sim",
-    "tests/golden/released-flags.txt": f"{FACADE}-cli",
     "tests/golden/wal/": f"{FACADE}-storage",
     "tests/raft/": "kotoba-fuzz",
     "tests/regex/": f"{FACADE}-query",

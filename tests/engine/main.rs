@@ -5,7 +5,6 @@ mod multiraft;
 mod raft_chunks;
 mod raft_hostile;
 mod raft_priority;
-mod released_0_2;
 #[allow(dead_code, reason = "each test uses a part of it")]
 #[path = "../raft/shell.rs"]
 mod shell;

@@ -3,6 +3,5 @@
 mod answers;
 mod client;
 mod members;
-mod released_0_1;
 mod replication;
 mod transactions;

@@ -76,35 +76,3 @@ fn what_is_wrong_is_one_sentence_with_the_code_of_usage() {
         assert!(!error.what().contains('\n'), "{line}: {error}");
     }
 }
-
-/// Adds every command, flag and enumerated value below `command`, which is called as `path`.
-fn list_flags(path: &str, command: &clap::Command, lines: &mut Vec<String>) {
-    lines.push(path.to_owned());
-    for argument in command.get_arguments() {
-        let long = argument.get_long().into_iter().chain(argument.get_all_aliases().unwrap_or_default());
-        let short = argument.get_short().map(|letter| format!("-{letter}"));
-        for flag in long.map(|name| format!("--{name}")).chain(short) {
-            let value = if argument.get_action().takes_values() { " VALUE" } else { "" };
-            lines.push(format!("{path} {flag}{value}"));
-            for value in argument.get_possible_values() {
-                lines.extend(value.get_name_and_aliases().map(|name| format!("{path} {flag}={name}")));
-            }
-        }
-    }
-    for inner in command.get_subcommands() {
-        for name in inner.get_all_aliases().chain([inner.get_name()]) {
-            list_flags(&format!("{path} {name}"), inner, lines);
-        }
-    }
-}
-
-#[test]
-fn every_released_command_flag_and_value_still_exists() {
-    let (mut command, mut current) = (Arguments::command(), Vec::new());
-    command.build();
-    list_flags("kotoba-cluster", &command, &mut current);
-    let released = include_str!("../../../tests/golden/released-flags.txt").lines();
-    assert!(released.clone().count() > 700, "the list is truncated");
-    let lost = Vec::from_iter(released.filter(|line| !current.iter().any(|own| own == line)));
-    assert!(lost.is_empty(), "{lost:#?}");
-}

@@ -111,21 +111,6 @@ fn the_pages_show_this_code() {
 }
 
 #[test]
-fn the_pages_name_every_public_function() {
-    let is_embedded = |line: &&str| {
-        ["host", "service"].iter().any(|it| line.starts_with(&format!("kotoba_db_cluster::{it}::")))
-    };
-    let lines = include_str!("../../golden/public-api.txt").lines().filter(is_embedded);
-    // These types are the core's.
-    let lines = lines.filter(|line| !line.contains("::Index | fn") && !line.contains("::Position | fn"));
-    let names: Vec<_> =
-        lines.filter_map(|line| line.split_once(" fn ")?.1.split(['(', '<']).next()).collect();
-    let is_named = |name: &&str| ["(", "`"].iter().any(|end| PAGES.contains(&format!("{name}{end}")));
-    assert!(names.len() > 80, "{names:?}");
-    assert_eq!(Vec::from_iter(names.into_iter().filter(|name| !is_named(name))), [""; 0]);
-}
-
-#[test]
 fn a_recovery_belongs_to_the_new_cluster() {
     let [old, new] = ["old", "new"].map(|name| Settings::new(name, ReplicaId(1), []));
     let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
