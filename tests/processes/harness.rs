@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU16, Ordering},
     },
     time::{Duration, Instant},
@@ -61,8 +61,42 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     partitions: u32,
     dir: TempDir,
-    /// One cluster at a time.
-    _turn: MutexGuard<'static, ()>,
+    _share: Share,
+}
+
+/// Clusters run side by side, as many as there are test threads, unless one needs the machine to itself.
+static MACHINE: RwLock<()> = RwLock::new(());
+
+#[derive(Debug)]
+enum Share {
+    Shared { _guard: RwLockReadGuard<'static, ()> },
+    Exclusive { _guard: RwLockWriteGuard<'static, ()> },
+}
+
+/// Modules whose tests compare times or count elections, which another cluster's load would disturb.
+const EXCLUSIVE: [&str; 9] = [
+    "consistency",
+    "draining",
+    "gossip",
+    "kill_leader",
+    "paused_node",
+    "read_terms",
+    "sick_node",
+    "slow_snapshots",
+    "transfers",
+];
+
+impl Share {
+    /// The test harness names each thread after its test.
+    fn of_this_test() -> Self {
+        let thread = std::thread::current();
+        let module = thread.name().and_then(|test| test.split("::").next());
+        if module.is_some_and(|module| EXCLUSIVE.contains(&module)) {
+            Self::Exclusive { _guard: MACHINE.write().unwrap_or_else(PoisonError::into_inner) }
+        } else {
+            Self::Shared { _guard: MACHINE.read().unwrap_or_else(PoisonError::into_inner) }
+        }
+    }
 }
 
 /// Polls until `check` succeeds; panics with its last reason when the time is up.
@@ -136,8 +170,7 @@ impl Cluster {
 
     /// Nodes that have addresses and directories, and do not run yet.
     pub(crate) fn prepare(nodes: usize, partitions: u32) -> Self {
-        static TURN: Mutex<()> = Mutex::new(());
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let share = Share::of_this_test();
         let dir = tempfile::tempdir().expect("a temporary directory");
         let node = |number: usize| {
             let id = format!("n{number}");
@@ -150,7 +183,7 @@ impl Cluster {
                 id,
             }
         };
-        Self { nodes: (1..=nodes).map(node).collect(), partitions, dir, _turn: turn }
+        Self { nodes: (1..=nodes).map(node).collect(), partitions, dir, _share: share }
     }
 
     /// The command line of a node: the same at every start.

@@ -1,8 +1,8 @@
 //! Clusters of real `kotoba-cluster` processes, and what befalls them: kills at any moment, pauses,
 //! deleted directories, wrong commands. `docs/internals/testing.md` has the rules for these tests.
 //!
-//! Every wait polls for what it waits for and has a deadline; no sleep decides a test. The clusters of
-//! one run stand one after the other, so that a machine with few cores is not the cause of elections.
+//! Every wait polls for what it waits for and has a deadline; no sleep decides a test. Clusters run side
+//! by side, except those of the modules in `harness::EXCLUSIVE`.
 #![allow(clippy::disallowed_methods, reason = "tests of real processes live in real time")]
 #![allow(clippy::print_stderr, reason = "a failed test shows what its processes said")]
 
