@@ -1128,6 +1128,12 @@ pub struct JoinRequest {
     /// The highest feature level the node can do, as in its introduction.
     #[prost(uint32, tag = "7")]
     pub feature_level: u32,
+    /// The node's signature of the cluster's id and its own address.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub proof: ::prost::bytes::Bytes,
+    /// Set by a member that forwards the request: the node has shown the cluster secret or an admin's password.
+    #[prost(bool, tag = "9")]
+    pub is_authorized: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinResponse {
@@ -1250,6 +1256,15 @@ pub struct Hello {
     /// HOST:PORT at which it serves Bolt; empty where it does not.
     #[prost(string, tag = "14")]
     pub bolt_address: ::prost::alloc::string::String,
+    /// The Ed25519 public key of its data directory.
+    #[prost(bytes = "bytes", tag = "15")]
+    pub public_key: ::prost::bytes::Bytes,
+    /// Its signature of the receiver's incarnation. Required once the cluster has users and knows the key.
+    #[prost(bytes = "bytes", tag = "16")]
+    pub proof: ::prost::bytes::Bytes,
+    /// The member that the sender expects at the address that it has dialled.
+    #[prost(string, tag = "17")]
+    pub dialled_node_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GenesisMember {

@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
     pub const FIRST: Self = Self(1);
     /// The highest one that this program can do.
-    pub const CURRENT: Self = Self::COMMIT_IDS;
+    pub const CURRENT: Self = Self::LINEAGE;
     /// Snapshots and digests describe contents, not rows.
     #[doc(hidden)]
     pub const CONTENTS: Self = Self(2);
@@ -54,6 +54,12 @@ impl FeatureLevel {
     /// Versions name their commits and users, tombstones expire, and the cluster has settings.
     #[doc(hidden)]
     pub const COMMIT_IDS: Self = Self(10);
+    /// Databases record their lineage and replace each other atomically, and members have public keys.
+    #[doc(hidden)]
+    pub const LINEAGE: Self = Self(11);
+    /// Members prove their identity by signatures.
+    #[doc(hidden)]
+    pub const MEMBER_KEYS: Self = Self::LINEAGE;
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[doc(hidden)]
     pub const RELEASE_0_2: Self = Self::NEW_NODES;

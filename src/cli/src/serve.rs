@@ -115,6 +115,7 @@ impl Settings {
             max_feature_level: self.max_feature_level,
             bolt: self.bolt,
             without_passwords: self.without_passwords,
+            insecure: self.insecure,
             first_admin: None,
             archive: None,
             logs: Logs::default(),

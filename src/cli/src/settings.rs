@@ -65,6 +65,7 @@ pub(super) struct Settings {
     /// Where Neo4j's drivers are served, if they are.
     pub(super) bolt: Option<BoltConfig>,
     pub(super) without_passwords: bool,
+    pub(super) insecure: bool,
     pub(super) archive: ArchiveArgs,
     pub(super) logs: LogArgs,
     pub(super) admin: AdminArgs,
@@ -91,6 +92,7 @@ struct File {
     replication_factor: Option<u32>,
     zone: Option<String>,
     tie_breaker: Option<bool>,
+    insecure: Option<bool>,
     rebuild_after: Option<String>,
     max_feature_level: Option<u32>,
     bolt_address: Option<String>,
@@ -297,6 +299,8 @@ impl Settings {
             when_removed: choice(args.when_removed, &variable, "KOTOBA_WHEN_REMOVED", file.when_removed)?,
             bolt,
             without_passwords: args.without_passwords,
+            insecure: number(args.insecure.then_some(true), &variable, "KOTOBA_INSECURE", file.insecure)?
+                .unwrap_or(false),
             archive: args.archive.gather(
                 &variable,
                 ArchiveArgs {

@@ -33,7 +33,7 @@ use crate::{
     },
     handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
     monitor::Monitor,
-    peers::{LocalHello, PeerServer, Peers, PeersConfig},
+    peers::{Authenticator, LocalHello, MemberProver, PeerServer, Peers, PeersConfig},
     routing::{Router, Routing},
     state::{
         StoredReads, finish_installs, first_state, graph_dir, machine,
@@ -227,6 +227,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
             hello: node.hello.clone(),
             tls: node.tls.cloned(),
             signature: Signature::default().with_secret(node.cluster_secret),
+            authenticator: Authenticator::new(shared.default_database.registers.subscribe()),
             network: tuning.network.clone(),
             commands: commands.clone(),
             metrics,
@@ -291,7 +292,8 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let handle = NodeHandle::new(commands, shared);
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.cloned(), tuning.network.clone()));
-        channels.sign_as(node.incarnation.0, node.cluster_secret);
+        let prover = MemberProver { key: Arc::clone(node.hello.key()), shared: Arc::clone(&handle.shared) };
+        channels.sign_as(node.incarnation.0, node.cluster_secret, Arc::new(prover));
         let detector = Detector::new(peer, recovery.boot, tuning.raft.election_timeout);
         let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));

@@ -6,6 +6,7 @@
 //! 3. Recover the log, open the store, make each group's first state durable where the node is
 //!    new and start the threads and the driver (`launch`).
 
+mod protection;
 mod shutdown;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -14,9 +15,10 @@ use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::{Incarnation, NodeId};
 use kotoba_node::{
-    bootstrap::{self, Connector, Outcome, Plan},
+    bootstrap::{self, Connector, Outcome, Plan, standalone},
     data_dir::{
         identity::{Genesis, Identity, Membership},
+        node_key::NodeKey,
         unwritable,
     },
     handle::{NodeHandle, metrics::Metrics},
@@ -39,7 +41,7 @@ use kotoba_rpc::{
 use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
 use kotoba_session::{ArchiveConfig, Databases, TransactionManager, supervision::budget::Budget};
 use kotoba_storage::wal::{DataDirLock, LogId};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use tonic::service::RoutesBuilder;
 
 #[cfg(not(madsim))]
@@ -91,6 +93,8 @@ pub struct NodeConfig {
     pub bolt: Option<BoltConfig>,
     /// Its gRPC services ask nobody for a password.
     pub without_passwords: bool,
+    /// It may listen beyond loopback without users or TLS.
+    pub insecure: bool,
     /// The user to create if there is none.
     pub first_admin: Option<Credentials>,
     pub archive: Option<ArchiveConfig>,
@@ -187,6 +191,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let named = config.address.clone().unwrap_or_else(|| config.listen.to_string());
     let tls =
         config.tls.as_ref().map(|files| Tls::load_for_node(files, &named, &config.peers)).transpose()?;
+    protection::check_settings(&config)?;
     let metrics = Metrics::default();
     let open = metrics.connections("grpc");
     let mut listener = Listener::bind(config.listen).await?;
@@ -208,11 +213,13 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     }
     let lock = DataDirLock::acquire(&config.data_dir)?;
     let identity = Identity::open(&config.data_dir, &config.node_id)?;
-    let (partitions, factor) = config.counts();
+    standalone::check(&config.data_dir)?;
+    let (key, (partitions, factor)) = (NodeKey::open(&config.data_dir)?, config.counts());
     let mut plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
         .expecting(config.expected.iter().cloned());
     plan.is_tie_breaker = config.tie_breaker;
-    let hello = LocalHello::new(&identity, own_address.clone(), plan.addresses(), partitions, factor);
+    plan.has_fixed_port = config.listen.port() != 0;
+    let hello = LocalHello::new(&identity, key, own_address.clone(), plan.addresses(), partitions, factor);
     if !config.tuning.raft.hesitation.is_zero() {
         hello.hesitate();
     }
@@ -359,23 +366,43 @@ impl BringUp {
         };
         let membership = self.identity.membership().cloned().expect("set by the bootstrap");
         self.config.warn_of_ignored(&membership.genesis);
-        let introduction =
-            Introduction::new(&self.services, &self.identity, &membership, self.config.zone.clone());
-        let replica_repair = ReplicaRepair::new(&self.services, &self.identity, &membership);
+        let request = bootstrap::join_request(
+            self.identity.node_id(),
+            self.services.address(),
+            membership.cluster_id,
+            self.identity.incarnation(),
+            &self.hello,
+        );
+        let replica_repair = ReplicaRepair::new(&self.services, request.clone());
+        let introduction = Introduction::new(&self.services, request, &membership, self.config.zone.clone());
+        let is_standalone = standalone::check(&self.config.data_dir)?;
         let node = self.assemble(membership, outcome, loader).await?;
         let health = kotoba_runtime::spawn(self.health.clone().watch(self.services.clone()));
         let upgrade =
             Upgrade::new(&self.services, &node.handle, &node.peers, &self.hello, &self.config.data_dir);
-        let upgrading = kotoba_runtime::spawn(upgrade.run());
+        let services = self.services.clone();
+        let upgrading = kotoba_runtime::spawn(async move {
+            upgrade.run().await;
+            services.collect_member_keys().await;
+        });
         let absences = kotoba_runtime::spawn(self.services.clone().watch_absences(self.config.rebuild_after));
         let consistency_checker =
             ConsistencyChecker::new(&self.services, self.config.replication.full_sync_interval);
         let consistency_checker = kotoba_runtime::spawn(consistency_checker.run());
         let drain_limit = self.config.tuning.network.shutdown_timeout;
+        let (config, began) = (&self.config, Instant::now());
+        let yields = || {
+            let uptime = (outcome == Outcome::Founded).then(|| began.elapsed());
+            is_standalone
+                && node.handle.meta().members.len() == 1
+                && protection::trusts_claims(config, node.transactions.users.exist(), uptime)
+        };
         let ended = tokio::select! {
             biased;
             () = told(stopping) => Ok(()),
             error = node.peers.ousted() => Err(error),
+            error = standalone::claimed(&config.data_dir, self.server.claims(), yields) => Err(error),
+            error = protection::until_unprotected(config, &node.transactions) => Err(error),
             error = introduction.keep_known(&node.handle) => Err(error),
             never = node.drain_before_removal(drain_limit) => match never {},
             never = replica_repair.run(&mut self.identity) => never,
@@ -400,8 +427,9 @@ impl BringUp {
                 services.wait_for(told.borrow_and_update().clone());
             }
         });
-        let connector = self.connector();
-        let entered = bootstrap::run(&mut self.identity, &self.plan, &self.hello, &connector, &waiting).await;
+        let (connector, claims) = (self.connector(), self.server.claims());
+        let entered =
+            bootstrap::run(&mut self.identity, &self.plan, &self.hello, &connector, claims, &waiting).await;
         telling.abort();
         entered
     }
@@ -486,6 +514,8 @@ impl BringUp {
         let transactions = Arc::clone(&databases.default);
         if let Some(admin) = &self.config.first_admin {
             transactions.ensure_first_admin(admin.clone());
+        } else if protection::needs_users(&self.config) && !transactions.users.exist() {
+            transactions.users.set_awaits_first(true);
         }
         if let Some(archive) = &self.config.archive {
             databases.start_archive(archive.clone());
@@ -508,6 +538,7 @@ impl BringUp {
             tls: self.tls.clone(),
             signature: self.config.peer_signature(),
             network: self.config.tuning.network.clone(),
+            admin: self.config.first_admin.clone(),
         }
     }
 }

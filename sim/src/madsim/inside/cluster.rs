@@ -510,6 +510,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         .replication(ReplicationConfig { failure_rate, ..ReplicationConfig::default() })
         .tuning(tuning(&plan.profile, plan.number, plan.small))
         .data_dir(DATA)
+        .insecure()
         .peers(plan.peers.clone());
     if plan.profile.regions {
         builder = builder.zone(format!("{:?}", Region::of_node(plan.number)));

@@ -57,6 +57,9 @@ pub(crate) struct NodeArgs {
     /// For when all passwords are lost: this node's gRPC port asks nobody for one. Only as a flag.
     #[arg(long)]
     pub(crate) without_passwords: bool,
+    /// Lets the node listen beyond loopback without users or TLS. Anybody who reaches it can then do anything.
+    #[arg(long)]
+    pub(crate) insecure: bool,
     /// The form of the log on standard error [default: text].
     #[arg(long, value_name = "FORM", value_enum)]
     pub(crate) log_format: Option<crate::logging::LogFormat>,

@@ -228,6 +228,11 @@ impl MetaGroup {
             LevelCommand::Admit { level, command } => Some(self.carry_out(command, level)),
             LevelCommand::Reserve { .. } if self.level < FeatureLevel::TRANSACTIONS => None,
             LevelCommand::Set(_) if self.level < FeatureLevel::CATALOGUE => None,
+            LevelCommand::Set(RegisterChange { register: Register::MemberKeys, .. })
+                if self.level < FeatureLevel::MEMBER_KEYS =>
+            {
+                None
+            }
             LevelCommand::AdmitTieBreaker { .. } if self.level < FeatureLevel::TIE_BREAKERS => None,
             LevelCommand::AdmitTieBreaker { level, .. } if level < self.level => {
                 Some(Err(LevelRefusal::Joiner { needed: self.level }))

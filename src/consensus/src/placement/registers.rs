@@ -30,6 +30,9 @@ pub enum Register {
     /// The erasures that are not archived yet. From feature level 10.
     #[doc(hidden)]
     Erasures,
+    /// The members' public keys. From feature level 11.
+    #[doc(hidden)]
+    MemberKeys,
 }
 
 /// All values.
@@ -104,6 +107,7 @@ impl Registers {
     pub fn remove_transient(&mut self) {
         self.values.remove(&Register::NamedGraphs);
         self.values.remove(&Register::Erasures);
+        self.values.remove(&Register::MemberKeys);
     }
 
     /// Whether a program needs feature level 10 to read them.

@@ -29,6 +29,10 @@ pub struct Plan {
     pub(crate) replication_factor: u32,
     /// It joins as one, and begins no cluster.
     pub is_tie_breaker: bool,
+    /// The system has not just chosen its port, so a cluster may know its address.
+    pub has_fixed_port: bool,
+    /// Its peers are members of a cluster that have dialled it, so it founds none.
+    is_claimed: bool,
 }
 
 impl Plan {
@@ -48,7 +52,19 @@ impl Plan {
             partition_count,
             replication_factor,
             is_tie_breaker: false,
+            has_fixed_port: true,
+            is_claimed: false,
         }
+    }
+
+    /// Takes the members that have dialled this node for its peers. Returns whether any is new.
+    pub(crate) fn add_claimants<'a>(&mut self, addresses: impl IntoIterator<Item = &'a String>) -> bool {
+        let known = self.peers.len();
+        self.peers.extend(addresses.into_iter().filter(|address| **address != self.address).cloned());
+        self.peers.sort_unstable();
+        self.peers.dedup();
+        self.is_claimed |= self.peers.len() > known;
+        self.peers.len() > known
     }
 
     /// Also says who is expected at which address.
@@ -163,6 +179,13 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
     match clusters.len() {
         0 if plan.is_tie_breaker => {
             let what = "none of the peers answers from a cluster, and a tie-breaker begins none: start them without its address";
+            return Decision::Wait(vec![Reason::new(ErrorCode::PeersDown, what)]);
+        }
+        0 if plan.is_claimed => {
+            let what = format!(
+                "members of a cluster have dialled this node from {}, and none of them answers now",
+                plan.peers.join(", ")
+            );
             return Decision::Wait(vec![Reason::new(ErrorCode::PeersDown, what)]);
         }
         0 => {}

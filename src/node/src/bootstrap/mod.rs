@@ -23,6 +23,8 @@
 //!    with new replicas. If no majority of the others is left, nobody lets it in, which is right:
 //!    what was lost with its disk may have been the only other copy.
 //!
+//! A node without peers has nobody to ask, and may be the emptied founder of a cluster that has grown: see [`standalone`].
+//!
 //! # Crash points
 //!
 //! | crash after | the next start finds | and |
@@ -38,6 +40,7 @@
 //! began with, whether it is where its operator thinks it is (`resume`).
 
 mod decision;
+pub mod standalone;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,7 +67,7 @@ use kotoba_consensus::{
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
-        credentials::{Signature, Signed},
+        credentials::{Credentials, Signature, Signed},
         failure::is_about_tls,
         serve::endpoint,
         tls::{Tls, error_chain, status_chain, transport_error_chain},
@@ -75,7 +78,7 @@ use kotoba_runtime::tasks::JoinSet;
 
 use super::{
     data_dir::identity::{Genesis, Identity, Membership},
-    peers::{GoneReason, LocalHello, PROTOCOL_VERSION, PeerHello},
+    peers::{Claims, GoneReason, LocalHello, PROTOCOL_VERSION, PeerHello},
 };
 
 /// The pause between two rounds of questions.
@@ -104,6 +107,8 @@ pub struct Connector {
     pub signature: Signature,
     /// Time-outs.
     pub network: NetworkTuning,
+    /// Shown to a cluster that asks for a credential before it lets an emptied member back in.
+    pub admin: Option<Credentials>,
 }
 
 impl Connector {
@@ -132,6 +137,7 @@ pub async fn run(
     plan: &Plan,
     hello: &LocalHello,
     connector: &Connector,
+    claims: Claims,
     waiting: &watch::Sender<Vec<String>>,
 ) -> Result<Outcome, ClusterError> {
     let outcome = match identity.membership() {
@@ -142,7 +148,7 @@ pub async fn run(
             come_back(identity, membership, plan, hello, connector, asked).await?;
             Outcome::Resumed
         }
-        None => enter(identity, plan, hello, connector, waiting).await?,
+        None => enter(identity, plan, hello, connector, claims, waiting).await?,
     };
     if plan.is_tie_breaker && identity.membership().is_some_and(|own| !own.peer.is_tie_breaker()) {
         let what =
@@ -186,25 +192,39 @@ async fn enter(
     plan: &Plan,
     hello: &LocalHello,
     connector: &Connector,
+    claims: Claims,
     waiting: &watch::Sender<Vec<String>>,
 ) -> Result<Outcome, ClusterError> {
     let own = Own { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
+    let (is_standalone, plan, mut admin) =
+        (plan.peers().is_empty(), &mut plan.clone(), connector.admin.clone());
+    if is_standalone && plan.has_fixed_port {
+        standalone::listen(claims.clone(), &connector.network).await;
+    }
     let mut rounds = Rounds::new(plan.peers().iter().map(String::as_str), connector);
     loop {
+        if is_standalone && plan.add_claimants(claims.borrow().keys()) {
+            rounds = Rounds::new(plan.peers().iter().map(String::as_str), connector);
+        }
         let answers = rounds.ask_all(hello).await;
         let reasons = match decide(&own, plan, &answers) {
             Decision::Found(genesis) | Decision::Adopt(genesis) => {
+                if is_standalone {
+                    standalone::mark(identity.dir())?;
+                }
                 identity.found(genesis)?;
                 return Ok(Outcome::Founded);
             }
-            Decision::Join(genesis) => match ask_to_join(&own, plan, &genesis, hello, connector).await {
-                Ok((peer, meta_state)) => {
-                    identity.join(genesis, peer, meta_state)?;
-                    return Ok(Outcome::Joined);
+            Decision::Join(genesis) => {
+                match ask_to_join(&own, plan, &genesis, hello, connector, &mut admin).await {
+                    Ok((peer, meta_state)) => {
+                        identity.join(genesis, peer, meta_state)?;
+                        return Ok(Outcome::Joined);
+                    }
+                    Err(reason) if is_final(reason.code) => return Err(reason.into()),
+                    Err(reason) => vec![reason],
                 }
-                Err(reason) if is_final(reason.code) => return Err(reason.into()),
-                Err(reason) => vec![reason],
-            },
+            }
             Decision::Wait(reasons) => reasons,
             Decision::Refuse(reason) => return Err(reason.into()),
         };
@@ -294,6 +314,7 @@ async fn ask_to_join(
     genesis: &Genesis,
     hello: &LocalHello,
     connector: &Connector,
+    admin: &mut Option<Credentials>,
 ) -> Result<(PeerId, Vec<u8>), Reason> {
     let cluster_id = genesis.state().map_err(|error| internal(&error))?.cluster_id;
     let listed = plan.peers().iter();
@@ -303,9 +324,26 @@ async fn ask_to_join(
     addresses.dedup();
     let mut last = Reason::new(ErrorCode::PeersDown, "no member of the cluster is known by its address");
     for address in addresses {
-        match ask_member(own, plan, cluster_id, hello, address, connector).await {
+        let has_failed_with =
+            |answer: &Result<_, Reason>, code| answer.as_ref().is_err_and(|why| why.code == code);
+        let mut answer = ask_member(own, plan, cluster_id, hello, address, connector).await;
+        if has_failed_with(&answer, ErrorCode::PermissionDenied)
+            && let Some(credentials) = admin.clone()
+        {
+            let as_admin = Connector {
+                signature: connector.signature.clone().with_user(credentials),
+                ..connector.clone()
+            };
+            answer = ask_member(own, plan, cluster_id, hello, address, &as_admin).await;
+            // The file's password may be outdated, and each attempt costs the member a password hash.
+            admin.take_if(|_| has_failed_with(&answer, ErrorCode::Unauthenticated));
+        }
+        match answer {
             Ok(joined) => return Ok(joined),
-            Err(reason) if is_final(reason.code) => return Err(reason),
+            // Every member would say the same, and this tells the operator what to do.
+            Err(reason) if is_final(reason.code) || reason.code == ErrorCode::PermissionDenied => {
+                return Err(reason);
+            }
             Err(reason) => last = reason,
         }
     }
@@ -324,7 +362,7 @@ async fn ask_member(
         Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
-    let mut request = join_request(&own.node_id, &plan.address, cluster_id, own.incarnation, hello.offered());
+    let mut request = join_request(&own.node_id, &plan.address, cluster_id, own.incarnation, hello);
     if plan.is_tie_breaker {
         // An older program would let it in as an ordinary node.
         let answer =
@@ -362,7 +400,7 @@ pub fn join_request(
     address: &str,
     cluster_id: ClusterId,
     incarnation: Incarnation,
-    level: FeatureLevel,
+    hello: &LocalHello,
 ) -> v1::JoinRequest {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     v1::JoinRequest {
@@ -375,9 +413,15 @@ pub fn join_request(
         cluster_id: cluster_id.to_string(),
         incarnation: Bytes::copy_from_slice(&incarnation.0),
         protocol_version: PROTOCOL_VERSION,
-        feature_level: level.number(),
+        feature_level: hello.offered().number(),
+        proof: hello.key().sign(&join_subject(cluster_id, address)),
         ..v1::JoinRequest::default()
     }
+}
+
+/// What a joining node signs. It is longer than an incarnation, so the signature is no proof on a stream.
+pub fn join_subject(cluster_id: ClusterId, address: &str) -> Vec<u8> {
+    format!("join {cluster_id} at {address}").into_bytes()
 }
 
 /// Refusals that no waiting changes: another data directory has this node's place, or nobody has.

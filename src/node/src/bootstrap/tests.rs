@@ -12,7 +12,7 @@ use crate::{data_dir::identity::Membership, peers::PeerServer};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn connector() -> Connector {
-    Connector { tls: None, signature: Signature::default(), network: NetworkTuning::default() }
+    Connector { tls: None, signature: Signature::default(), network: NetworkTuning::default(), admin: None }
 }
 
 async fn listener() -> Listener {
@@ -32,8 +32,16 @@ fn start(dir: &Path, name: &str, listener: Listener, peers: &[String], partition
     let mut identity = Identity::open(dir, &NodeId::from(name)).expect("opens");
     let address = listener.address().to_string();
     let plan = Plan::new(address.clone(), peers.to_vec(), partitions, 3);
-    let hello = LocalHello::new(&identity, address.clone(), plan.addresses(), partitions, 3);
-    let routes = Routes::new(PeerServer::new(hello.clone()).into_service());
+    let hello = LocalHello::new(
+        &identity,
+        crate::data_dir::node_key::NodeKey::of_seed(&[1; 32]).unwrap(),
+        address.clone(),
+        plan.addresses(),
+        partitions,
+        3,
+    );
+    let peer_server = PeerServer::new(hello.clone());
+    let (claims, routes) = (peer_server.claims(), Routes::new(peer_server.into_service()));
     let (stop, stopped) = oneshot::channel::<()>();
     let server = tokio::spawn(async move {
         let network = NetworkTuning::default();
@@ -42,7 +50,7 @@ fn start(dir: &Path, name: &str, listener: Listener, peers: &[String], partition
     });
     let (tell, waiting) = watch::channel(Vec::new());
     let done = tokio::spawn(async move {
-        let outcome = run(&mut identity, &plan, &hello, &connector(), &tell).await?;
+        let outcome = run(&mut identity, &plan, &hello, &connector(), claims, &tell).await?;
         Ok((outcome, identity.membership().expect("is in a cluster").clone()))
     });
     Starting { done, waiting, stop, server, address }

@@ -113,10 +113,14 @@ async fn carry(
     bytes: &AtomicUsize,
 ) -> Result<(), String> {
     let address = peers.address_of(peer).ok_or("the peer is no member any more")?;
+    // Only on the main stream does the receiver prove who it is.
+    if peers.authenticator().is_enforcing() && !peers.is_connected(peer) {
+        return Err("the node has not authenticated itself".to_owned());
+    }
     let mut client =
         connect(peers, &address, peers.tunnel_to(peer)).await.map_err(|error| error_chain(&error))?;
     let (outgoing, stream) = mpsc::channel(1);
-    let request = introduced(peers, ReceiverStream::new(stream));
+    let request = introduced(peers, peer, ReceiverStream::new(stream));
     let mut answers =
         client.snapshot_stream(request).await.map_err(|status| status_chain(&status))?.into_inner();
     loop {

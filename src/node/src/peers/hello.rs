@@ -16,7 +16,10 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use thiserror::Error;
 use tonic::{Code, Status, metadata::MetadataValue};
 
-use crate::data_dir::identity::{Genesis, Identity};
+use crate::data_dir::{
+    identity::{Genesis, Identity},
+    node_key::{NodeKey, PublicKey},
+};
 
 /// The version of what nodes say to each other. Nodes of different versions do not talk.
 pub const PROTOCOL_VERSION: u32 = 2;
@@ -25,13 +28,14 @@ pub(crate) const ERROR_CODE_METADATA: &str = "kdb-error-code";
 
 /// What this node says of itself. Shared, because it changes once: when there is a cluster.
 #[derive(Clone, Debug)]
-pub struct LocalHello(Arc<RwLock<v1::Hello>>);
+pub struct LocalHello(Arc<RwLock<v1::Hello>>, Arc<NodeKey>);
 
 impl LocalHello {
     /// The introduction of a node that was told to begin a cluster at these addresses, its own
     /// included. `identity` must be durable by now: peers will hold the node to it.
     pub fn new(
         identity: &Identity,
+        key: NodeKey,
         address: String,
         addresses: Vec<String>,
         partition_count: u32,
@@ -46,10 +50,16 @@ impl LocalHello {
             partition_count,
             replication_factor,
             feature_level: FeatureLevel::CURRENT.number(),
+            public_key: Bytes::copy_from_slice(&key.public().0),
             ..v1::Hello::default()
         };
         tell_membership(&mut hello, identity);
-        Self(Arc::new(RwLock::new(hello)))
+        Self(Arc::new(RwLock::new(hello)), Arc::new(key))
+    }
+
+    /// The key of the node's data directory.
+    pub fn key(&self) -> &Arc<NodeKey> {
+        &self.1
     }
 
     /// Says from now on which cluster the node belongs to, where its identity has one.
@@ -82,6 +92,10 @@ impl LocalHello {
         self.0.write().expect("no holder of this lock panics").bolt_address = address;
     }
 
+    pub(super) fn incarnation(&self) -> Bytes {
+        self.0.read().expect("no holder of this lock panics").incarnation.clone()
+    }
+
     /// The introduction as it is now.
     pub(crate) fn current(&self) -> v1::Hello {
         self.0.read().expect("no holder of this lock panics").clone()
@@ -90,6 +104,15 @@ impl LocalHello {
     /// What a member needs to be recognised by, and no more.
     pub(super) fn brief(&self) -> v1::Hello {
         v1::Hello { peers: Vec::new(), genesis: Vec::new(), ..self.current() }
+    }
+
+    /// The same for a member, with the proof of this node's identity.
+    pub(super) fn addressed_to(&self, member: &PeerRecord) -> v1::Hello {
+        v1::Hello {
+            proof: self.key().proof_for(member.incarnation),
+            dialled_node_id: member.node_id.0.clone(),
+            ..self.brief()
+        }
     }
 }
 
@@ -130,6 +153,8 @@ pub struct PeerHello {
     pub level: FeatureLevel,
     /// The format of its data directory, as far as it says so.
     pub data_dir_format: u32,
+    /// The key of its data directory. Programs below feature level 11 have none.
+    pub public_key: Option<PublicKey>,
     /// Its cluster; `None` before bootstrap.
     pub(crate) cluster: Option<PeerCluster>,
 }
@@ -166,6 +191,11 @@ impl HelloError {
 }
 
 impl PeerHello {
+    /// Whether it has this name, and is in no cluster yet.
+    pub fn is_waiting_as(&self, node: &NodeId) -> bool {
+        self.node_id == *node && self.cluster.is_none()
+    }
+
     /// Checks an introduction. The version is looked at first: nothing else need be as expected
     /// where it differs.
     ///
@@ -200,6 +230,7 @@ impl PeerHello {
             replication_factor: hello.replication_factor,
             level: FeatureLevel::common(hello.feature_level),
             data_dir_format: hello.data_dir_format,
+            public_key: hello.public_key.as_ref().try_into().ok().map(PublicKey),
             cluster,
         })
     }

@@ -1,13 +1,14 @@
 //! What other nodes send: the peer service, and the reading half of every stream.
 
 use std::{
+    collections::BTreeMap,
     pin::Pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use kotoba_base::limits::GRPC_MESSAGE_BYTES_MAX;
-use kotoba_consensus::raft::PeerId;
+use kotoba_consensus::{placement::ClusterId, raft::PeerId};
 use kotoba_db_cluster_proto::v1::{
     self,
     peer_service_server::{PeerService, PeerServiceServer},
@@ -17,12 +18,15 @@ use kotoba_rpc::{
     wire::{InboundFrame, frame_from_wire, members_from_wire, message_from_wire},
 };
 use prost::Message as _;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{mpsc, watch},
+    time::timeout,
+};
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
-    ForwardReplier, HelloRefusal, LocalHello, Peers, count,
+    Claims, ForwardReplier, HelloRefusal, LocalHello, Peers, claims, count,
     outbound::HELLO_METADATA,
     probe,
     queue::{ConnectionId, FrameStream, PeerQueue},
@@ -38,12 +42,18 @@ pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct PeerServer {
     hello: LocalHello,
     peers: Arc<OnceLock<Peers>>,
+    claims: watch::Sender<BTreeMap<String, ClusterId>>,
 }
 
 impl PeerServer {
     /// A server that introduces itself and refuses streams.
     pub fn new(hello: LocalHello) -> Self {
-        Self { hello, peers: Arc::default() }
+        Self { hello, peers: Arc::default(), claims: watch::Sender::default() }
+    }
+
+    /// Who holds this node for a member of another cluster.
+    pub fn claims(&self) -> Claims {
+        self.claims.subscribe()
     }
 
     /// Accepts streams from now on. A second call is ignored.
@@ -80,6 +90,7 @@ impl PeerService for PeerServer {
             return Err(refusal.status());
         }
         let mut hello = self.hello.current();
+        claims::note(&self.claims, &hello, request.get_ref());
         probe::echo_padding(request.into_inner(), &mut hello);
         Ok(Response::new(hello))
     }
@@ -88,7 +99,6 @@ impl PeerService for PeerServer {
         &self,
         request: Request<Streaming<v1::PeerFrame>>,
     ) -> Result<Response<Self::PeerStreamStream>, Status> {
-        let peers = self.peers()?.clone();
         let mut inbound = request.into_inner();
         let first = timeout(HELLO_TIMEOUT, inbound.message())
             .await
@@ -96,12 +106,15 @@ impl PeerService for PeerServer {
         let hello = first
             .and_then(|frame| frame.hello)
             .ok_or_else(|| Status::invalid_argument("the first frame of a stream introduces its node"))?;
+        claims::note(&self.claims, &self.hello.brief(), &hello);
+        let peers = self.peers()?.clone();
         let member = peers.admit(&hello).map_err(|refusal| refusal.status())?;
         let queue = Arc::clone(&member.queue);
         let connection = queue.begin();
         // Lost only to a newer connection of the same peer; then this one's frames end at once.
         let _ = queue.establish(connection);
-        let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.brief());
+        let frames =
+            FrameStream::new(Arc::clone(&queue), connection, self.hello.addressed_to(&member.record));
         let peer = member.record.peer;
         peers.note_connection(peer);
         kotoba_runtime::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });

@@ -18,10 +18,12 @@
 
 mod bulk;
 mod calls;
+mod claims;
 mod forward;
 mod gossip;
 mod hello;
 mod inbound;
+mod member_keys;
 mod outbound;
 mod pacer;
 mod probe;
@@ -51,6 +53,7 @@ use tokio::{
 };
 
 pub use calls::{CallHandler, CallReplier};
+pub use claims::Claims;
 pub use forward::{ForwardError, ForwardResponder};
 pub(crate) use forward::{ForwardHandler, ForwardReplier, ForwardResult};
 pub(crate) use hello::{
@@ -61,7 +64,7 @@ pub use inbound::PeerServer;
 use kotoba_consensus::placement::capacity::Capacity;
 use kotoba_consensus::{
     placement::{
-        ADDRESS_BYTES_MAX, ClusterId, MetaState, NodeId,
+        ADDRESS_BYTES_MAX, ClusterId, Incarnation, MetaState, NodeId,
         health::{LinkSample, Report},
     },
     raft::{BootEpoch, PeerId},
@@ -71,6 +74,8 @@ use kotoba_rpc::{
     net::{path::Tunnel, tls::Tls},
     types::config::NetworkTuning,
 };
+pub(crate) use member_keys::MemberProver;
+pub use member_keys::{Authenticator, MemberKeys};
 pub(crate) use probe::Prober;
 
 use self::{
@@ -81,7 +86,10 @@ use self::{
     queue::{PeerQueue, Pushed},
     refusals::Refusals,
 };
-use super::handle::{Command, metrics::Metrics};
+use super::{
+    data_dir::node_key::PublicKey,
+    handle::{Command, metrics::Metrics},
+};
 
 /// What a node needs to talk to others.
 pub(crate) struct PeersConfig {
@@ -95,6 +103,8 @@ pub(crate) struct PeersConfig {
     pub(crate) tls: Option<Tls>,
     /// Adds the cluster secret to calls.
     pub(crate) signature: kotoba_rpc::net::credentials::Signature,
+    /// Checks the other members' proofs.
+    pub(crate) authenticator: Authenticator,
     /// Time-outs.
     pub(crate) network: NetworkTuning,
     /// Where frames go.
@@ -470,10 +480,20 @@ impl Peers {
         self.tunnel_to(peer)
     }
 
-    /// The member that an introduction is of.
+    /// The member whose name, number and directory an introduction has. It need not prove that.
+    fn identify(&self, hello: &v1::Hello) -> Result<PeerRecord, HelloRefusal> {
+        let members = self.0.members.read().expect("no holder of this lock panics");
+        let record =
+            hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer));
+        record.cloned().inspect_err(|_| count(&self.0.counters.refusals, 1))
+    }
+
+    /// The member that the introduction of a stream is of.
     fn recognise(&self, hello: &v1::Hello) -> Result<Arc<Member>, HelloRefusal> {
         let members = self.0.members.read().expect("no holder of this lock panics");
-        match hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer)) {
+        let recognised =
+            hello::recognise(hello, self.0.config.cluster_id, members.level, |peer| members.known(peer));
+        match recognised.and_then(|record| self.check_proof(record, hello).map(|()| record)) {
             Ok(record) => {
                 let member = &members.by_peer[&record.peer];
                 member.hesitates.store(hello.hesitates, Ordering::Relaxed);
@@ -486,6 +506,29 @@ impl Peers {
                 Err(refusal)
             }
         }
+    }
+
+    fn check_proof(&self, record: &PeerRecord, hello: &v1::Hello) -> Result<(), HelloRefusal> {
+        self.verify_member(record.incarnation, &hello.proof).map_err(|error| {
+            HelloRefusal::new(error.code(), format!("node {} is refused: {}", record.node_id, error.what()))
+        })
+    }
+
+    /// Checks the proof that a member has addressed to this node.
+    ///
+    /// # Errors
+    /// If one is required, and this is none.
+    pub fn verify_member(&self, sender: Incarnation, proof: &[u8]) -> Result<(), ClusterError> {
+        self.authenticator().verify(sender, &self.0.config.hello.incarnation(), proof)
+    }
+
+    pub fn authenticator(&self) -> &Authenticator {
+        &self.0.config.authenticator
+    }
+
+    /// The key of this node's data directory.
+    pub fn own_key(&self) -> PublicKey {
+        self.0.config.hello.key().public()
     }
 
     /// The member that dialled this node. Who is refused is told so, and so is the operator.
@@ -552,7 +595,7 @@ impl Peers {
     /// understood.
     pub async fn who_answers(&self, address: &str) -> Option<PeerHello> {
         let patience = self.0.config.network.connect_timeout * 2;
-        let hello = timeout(patience, outbound::introduce(self, address)).await.ok()?.ok()?;
+        let hello = timeout(patience, outbound::introduce(self, address, None)).await.ok()?.ok()?;
         PeerHello::parse(hello).ok()
     }
 

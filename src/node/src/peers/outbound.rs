@@ -42,9 +42,6 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// Attempts in a row that reach nobody before that is told.
 const ATTEMPTS_QUIET: u32 = 4;
 
-/// The pause between two looks at the address of a peer that has not dialled.
-const WATCH_PAUSE: Duration = Duration::from_secs(2);
-
 /// How an attempt ended.
 enum Attempt {
     /// The connection served, and ended.
@@ -165,7 +162,8 @@ pub(super) async fn keep_connected(
 pub(super) async fn watch_address(peers: Peers, record: PeerRecord, queue: Arc<PeerQueue>) {
     let mut told = None;
     loop {
-        sleep(jittered(WATCH_PAUSE)).await;
+        // As often as a dialler retries: an emptied node listens for that long before it founds a cluster.
+        sleep(jittered(peers.0.config.network.reconnect_backoff_max)).await;
         if queue.is_connected() {
             told = None;
             continue;
@@ -179,8 +177,8 @@ pub(super) async fn watch_address(peers: Peers, record: PeerRecord, queue: Arc<P
 }
 
 async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
-    match introduce(peers, &record.address).await {
-        Ok(hello) => match peers.recognise(&hello) {
+    match introduce(peers, &record.address, Some(record)).await {
+        Ok(hello) => match peers.identify(&hello) {
             Ok(_) => Attempt::Served,
             Err(refusal) => Attempt::of_refusal(refusal.into()),
         },
@@ -188,12 +186,18 @@ async fn look(peers: &Peers, record: &PeerRecord) -> Attempt {
     }
 }
 
-/// Asks who is at an address.
-pub(super) async fn introduce(peers: &Peers, address: &str) -> Result<v1::Hello, Status> {
+/// Asks who is at an address, where a member may be expected.
+pub(super) async fn introduce(
+    peers: &Peers,
+    address: &str,
+    expected: Option<&PeerRecord>,
+) -> Result<v1::Hello, Status> {
+    let dialled_node_id = expected.map(|member| member.node_id.0.clone()).unwrap_or_default();
+    let hello = v1::Hello { dialled_node_id, ..peers.0.config.hello.brief() };
     let asked = async {
         let connected = connect(peers, address, peers.tunnel_at(address)).await;
         let mut client = connected.map_err(|error| Status::unavailable(error_chain(&error)))?;
-        Ok(client.handshake(peers.0.config.hello.brief()).await?.into_inner())
+        Ok(client.handshake(hello).await?.into_inner())
     };
     let late = |_| Status::deadline_exceeded("it does not introduce itself");
     timeout(HELLO_TIMEOUT, asked).await.map_err(late)?
@@ -204,8 +208,8 @@ pub(super) async fn introduce(peers: &Peers, address: &str) -> Result<v1::Hello,
 /// other before a meta group has a leader that could tell their new addresses.
 async fn locate(peers: &Peers, record: &PeerRecord) -> Option<String> {
     for address in peers.other_addresses(record.peer) {
-        if let Ok(hello) = introduce(peers, &address).await
-            && peers.recognise(&hello).is_ok_and(|member| member.record == *record)
+        if let Ok(hello) = introduce(peers, &address, None).await
+            && peers.identify(&hello).is_ok_and(|found| found == *record)
         {
             return Some(address);
         }
@@ -271,7 +275,8 @@ async fn open<'a>(
     check_secret(peers, record, &channel).await?;
     let mut client = client_of(Signed::new(channel, peers.0.config.signature.clone()));
     let guard = Closing { queue, connection: queue.begin() };
-    let frames = FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.brief());
+    let frames =
+        FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.addressed_to(record));
     let (_outbound, tail) = mpsc::channel(1);
     let greeting = async {
         let mut inbound = client.peer_stream(frames.chain(ReceiverStream::new(tail))).await?.into_inner();
@@ -322,9 +327,12 @@ async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> 
     }
 }
 
-/// A request whose metadata introduces this node.
-pub(super) fn introduced<M>(peers: &Peers, message: M) -> Request<M> {
-    let (mut request, hello) = (Request::new(message), peers.0.config.hello.brief().encode_to_vec());
+/// A request whose metadata introduces this node to a member.
+pub(super) fn introduced<M>(peers: &Peers, receiver: PeerId, message: M) -> Request<M> {
+    let own = &peers.0.config.hello;
+    let hello =
+        peers.member_of(receiver).map_or_else(|| own.brief(), |member| own.addressed_to(&member.record));
+    let (mut request, hello) = (Request::new(message), hello.encode_to_vec());
     request.metadata_mut().insert_bin(HELLO_METADATA, MetadataValue::from_bytes(&hello));
     request
 }

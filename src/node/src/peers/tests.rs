@@ -123,12 +123,20 @@ async fn nodes(dir: &TempDir, count: usize) -> (Vec<Node>, Vec<PeerRecord>) {
 fn node((runtime, listener, mut identity): (Runtime, Listener, Identity), genesis: Genesis) -> Node {
     let membership = identity.found(genesis).expect("founds").clone();
     let address = listener.address().to_string();
-    let hello = LocalHello::new(&identity, address.clone(), vec![address], 2, 3);
+    let hello = LocalHello::new(
+        &identity,
+        crate::data_dir::node_key::NodeKey::of_seed(&[1; 32]).unwrap(),
+        address.clone(),
+        vec![address],
+        2,
+        3,
+    );
     let (to, commands) = mpsc::channel(64);
     // What the node starts ends with its own runtime.
     let entered = runtime.enter();
     let peers = Peers::new(PeersConfig {
         signature: Default::default(),
+        authenticator: Default::default(),
         own: membership.peer,
         cluster_id: membership.cluster_id,
         hello: hello.clone(),

@@ -220,10 +220,18 @@ fn router(
     });
     let peers = Peers::new(PeersConfig {
         signature: Default::default(),
+        authenticator: Default::default(),
         listed: Vec::new(),
         own: PeerId(1),
         cluster_id,
-        hello: LocalHello::new(&identity, address.clone(), vec![address], PARTITIONS, 1),
+        hello: LocalHello::new(
+            &identity,
+            crate::data_dir::node_key::NodeKey::of_seed(&[1; 32]).unwrap(),
+            address.clone(),
+            vec![address],
+            PARTITIONS,
+            1,
+        ),
         tls: None,
         network: NetworkTuning::default(),
         commands: commands.clone(),

@@ -2,9 +2,11 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
+use bytes::Bytes;
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
 use kotoba_consensus::placement::database::{DatabaseId, LayoutId};
 use kotoba_db_cluster_proto::v1::{
@@ -31,12 +33,19 @@ use crate::{
 /// Addresses remembered at most. Members are few; more than that are stale ones.
 const CHANNELS_MAX: usize = 1024;
 
+/// Proves a member's identity to the others.
+pub trait Prover: fmt::Debug + Send + Sync {
+    /// `None`: no member is known at that address.
+    fn proof_for(&self, address: &str) -> Option<Bytes>;
+}
+
 /// A pool of channels by address. Channels connect when first used and reconnect by themselves.
 #[derive(Debug)]
 pub struct Channels {
     tls: Option<Tls>,
     network: NetworkTuning,
     signature: OnceLock<Signature>,
+    prover: OnceLock<Arc<dyn Prover>>,
     pool: Arc<Mutex<Pool>>,
 }
 
@@ -56,7 +65,7 @@ struct PooledChannel {
 
 impl Channels {
     pub fn new(tls: Option<Tls>, network: NetworkTuning) -> Self {
-        Self { tls, network, signature: OnceLock::new(), pool: Arc::default() }
+        Self { tls, network, signature: OnceLock::new(), prover: OnceLock::new(), pool: Arc::default() }
     }
 
     /// The same connections, for calls that concern a database.
@@ -69,13 +78,20 @@ impl Channels {
             tls: self.tls.clone(),
             network: self.network.clone(),
             signature: signature.into(),
+            prover: self.prover.clone(),
             pool: Arc::clone(&self.pool),
         }
     }
 
     /// Calls are those of the member with this data directory from now on.
-    pub fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>) {
+    pub fn sign_as(&self, directory: [u8; 16], secret: Option<&ClusterSecret>, prover: Arc<dyn Prover>) {
+        self.prover.get_or_init(|| prover);
         self.signature.get_or_init(|| Caller::Member(directory).signature().with_secret(secret));
+    }
+
+    /// The proof that calls to an address carry.
+    pub fn proof_for(&self, address: &str) -> Option<Bytes> {
+        self.prover.get()?.proof_for(address)
     }
 
     /// Calls to an address use this tunnel from now on, and those under way on the broken path fail. `None`: they go directly
@@ -130,7 +146,11 @@ impl Channels {
     }
 
     fn channel(&self, address: &str) -> Result<Signed, ClusterError> {
-        Ok(Signed::new(self.pooled(address)?, self.signature.get().cloned().unwrap_or_default()))
+        let mut signature = self.signature.get().cloned().unwrap_or_default();
+        if let Some(proof) = self.proof_for(address) {
+            signature = signature.with_proof(&proof);
+        }
+        Ok(Signed::new(self.pooled(address)?, signature))
     }
 
     fn pooled(&self, address: &str) -> Result<Channel, ClusterError> {

@@ -18,6 +18,8 @@ use super::{
 
 /// The header's name.
 pub const AUTHORIZATION: &str = "authorization";
+/// The header with a member's proof of its identity, in Base64.
+pub const PROOF_HEADER: &str = "kotoba-member-proof";
 
 /// A user's name and password.
 #[derive(Clone, PartialEq, Eq)]
@@ -77,12 +79,18 @@ impl Caller {
     }
 }
 
+/// Reads a [`PROOF_HEADER`]. A malformed one is empty.
+pub fn parse_proof(header: &[u8]) -> Vec<u8> {
+    BASE64.decode(header).unwrap_or_default()
+}
+
 /// Gives each call the headers; by default none.
 #[derive(Clone, Debug, Default)]
 pub struct Signature {
     authorization: Option<AsciiMetadataValue>,
     secret: Option<AsciiMetadataValue>,
     is_secret_required: bool,
+    proof: Option<AsciiMetadataValue>,
     database: Option<AsciiMetadataValue>,
 }
 
@@ -90,6 +98,20 @@ impl Signature {
     pub fn with_secret(self, secret: Option<&ClusterSecret>) -> Self {
         let is_secret_required = secret.is_some_and(ClusterSecret::is_required);
         Self { secret: secret.map(ClusterSecret::header), is_secret_required, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn with_proof(self, proof: &[u8]) -> Self {
+        let mut header =
+            AsciiMetadataValue::try_from(BASE64.encode(proof)).expect("base64 fits into a header");
+        header.set_sensitive(true);
+        Self { proof: Some(header), ..self }
+    }
+
+    /// The same secret, for the call of a user.
+    #[must_use]
+    pub fn with_user(self, credentials: Credentials) -> Self {
+        Self { authorization: Caller::User(credentials).signature().authorization, ..self }
     }
 
     /// A name that fits no header becomes one that no database has.
@@ -112,6 +134,7 @@ impl Interceptor for Signature {
         for (name, header) in [
             (AUTHORIZATION, &self.authorization),
             (SECRET_HEADER, &self.secret),
+            (PROOF_HEADER, &self.proof),
             (database::HEADER, &self.database),
         ] {
             if let Some(header) = header {

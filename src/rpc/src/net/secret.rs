@@ -7,9 +7,9 @@ use tonic::metadata::AsciiMetadataValue;
 
 /// The header that carries the token of a secret.
 pub const SECRET_HEADER: &str = "kotoba-cluster-secret";
-/// The warning of a node that requires neither a certificate nor a secret.
-pub const OPEN_PEER_CALLS: &str = "peer calls are open, so whoever reaches the gRPC port can act as a node, \
-                                          without a password: require a secret with --cluster-secret-file, or use mutual TLS";
+/// The warning of a node that does not authenticate other nodes in any way.
+pub const OPEN_PEER_CALLS: &str = "peer calls are open, so whoever reaches the gRPC port can act as a node: \
+                                   members authenticate each other once the cluster has users and feature level 11";
 const SECRET_BYTES_MIN: usize = 16;
 
 /// A secret that all nodes of a cluster share. A node that has one refuses peer calls without it.

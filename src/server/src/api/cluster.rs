@@ -25,7 +25,7 @@ use kotoba_node::{
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    net::{channels::Channels, secret::ClusterSecret, tls::Tls},
+    net::{channels::Channels, credentials::Credentials, secret::ClusterSecret, tls::Tls},
     types::{
         Answer, Consistency, Direction, DistributedQuery, Entity, EntityKind, Neighbor, Query, QueryResult,
         ReadOptions, Receipt, ResourceLimits,
@@ -39,7 +39,10 @@ use kotoba_storage::graph_store::{BufferedStore, GraphStore};
 use tokio::task::JoinHandle;
 
 use super::{
-    events::ClusterEvents, network::ClusterNetwork, replication::ReplicationManager, shared::Shared,
+    events::ClusterEvents,
+    network::{ClusterNetwork, NodeProver},
+    replication::ReplicationManager,
+    shared::Shared,
 };
 #[cfg(not(madsim))]
 use crate::service::bolt::BoltConfig;
@@ -67,6 +70,8 @@ struct Settings {
     peers: Vec<String>,
     tls: Option<TlsConfig>,
     cluster_secret: Option<ClusterSecret>,
+    first_admin: Option<Credentials>,
+    insecure: bool,
     zone: String,
     limits: ResourceLimits,
     max_feature_level: FeatureLevel,
@@ -100,6 +105,8 @@ pub struct KotobaClusterBuilder {
     tuning: Tuning,
     tls: Option<TlsConfig>,
     cluster_secret: Option<ClusterSecret>,
+    first_admin: Option<Credentials>,
+    insecure: bool,
     data_dir: Option<PathBuf>,
     peers: Vec<String>,
     zone: String,
@@ -152,6 +159,18 @@ impl KotobaClusterBuilder {
     /// Authenticates calls between nodes, without mutual TLS. All nodes need the same one.
     pub fn cluster_secret(mut self, secret: ClusterSecret) -> Self {
         self.cluster_secret = Some(secret);
+        self
+    }
+
+    /// Creates this admin if the cluster has no users. Until then the node admits no client over the network.
+    pub fn first_admin(mut self, admin: Credentials) -> Self {
+        self.first_admin = Some(admin);
+        self
+    }
+
+    /// Lets the node listen beyond loopback without users or TLS, so that anybody who reaches it can do anything.
+    pub fn insecure(mut self) -> Self {
+        self.insecure = true;
         self
     }
 
@@ -246,6 +265,8 @@ impl KotobaClusterBuilder {
                 peers: self.peers,
                 tls: self.tls,
                 cluster_secret: self.cluster_secret,
+                first_admin: self.first_admin,
+                insecure: self.insecure,
                 zone: self.zone,
                 limits: self.limits,
                 max_feature_level: self.max_feature_level,
@@ -281,6 +302,8 @@ impl KotobaCluster {
             tuning: Tuning::default(),
             tls: None,
             cluster_secret: None,
+            first_admin: None,
+            insecure: false,
             data_dir: None,
             peers: Vec::new(),
             zone: String::new(),
@@ -308,7 +331,8 @@ impl KotobaCluster {
         let config = self.node_config(address);
         let alone = config.peers.is_empty();
         let node = start::start(config, loader).await?;
-        self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref());
+        let prover = Arc::new(NodeProver(Arc::downgrade(&self.shared)));
+        self.network.channels.sign_as(node.incarnation.0, self.settings.cluster_secret.as_ref(), prover);
         let services = node.services.clone();
         self.shared.run(services.clone());
         let watching = kotoba_runtime::spawn(watch(Arc::clone(&self.shared), services.clone()));
@@ -633,7 +657,8 @@ impl KotobaCluster {
                 .bolt
                 .map(|address| BoltConfig { listen: Some(address), ..BoltConfig::default() }),
             without_passwords: false,
-            first_admin: None,
+            insecure: self.settings.insecure,
+            first_admin: self.settings.first_admin.clone(),
             #[cfg(madsim)]
             archive: self.settings.archive.clone(),
             #[cfg(not(madsim))]

@@ -11,7 +11,7 @@ use std::{
 use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
-    net::channels::Channels,
+    net::channels::{Channels, Prover},
     types::cluster::NodeId,
     wire::errors,
 };
@@ -119,4 +119,19 @@ impl ClusterNetwork {
 fn unreachable_at(address: &str, status: &tonic::Status) -> ClusterError {
     let error = errors::of_status(status);
     ClusterError::new(error.code(), format!("no node answers at {address}: {}", error.what()))
+}
+
+/// Gives the application's calls the proofs of its node, while that runs.
+pub(super) struct NodeProver(pub(super) std::sync::Weak<super::shared::Shared>);
+
+impl Prover for NodeProver {
+    fn proof_for(&self, address: &str) -> Option<bytes::Bytes> {
+        self.0.upgrade()?.services().ok()?.serving().ok()?.router.channels.proof_for(address)
+    }
+}
+
+impl std::fmt::Debug for NodeProver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("NodeProver")
+    }
 }

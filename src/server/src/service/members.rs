@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_base::InsertAll as _;
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::{
     placement::{
         Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
@@ -80,7 +80,7 @@ impl Hop {
 
 impl Services {
     /// A `JoinCluster` request that names a node and no data directory. A member is told the
-    /// configuration; anybody else is expected from now on.
+    /// configuration, and its emptied successor may join. Anybody else is expected from now on.
     pub(super) async fn announce(
         &self,
         request: v1::JoinRequest,
@@ -92,7 +92,11 @@ impl Services {
             .as_ref()
             .ok_or_else(|| errors::malformed("the joining node does not say who it is"))?;
         let node_id = NodeId(node.id.clone());
-        if router.routing.meta().active_peer(&node_id).is_some() {
+        let is_member = router.routing.meta().active_peer(&node_id).is_some();
+        let may_need_approval = self.serving()?.users.exist()
+            && router.routing.level() >= FeatureLevel::MEMBER_KEYS
+            && !address_of(node).is_empty();
+        if is_member && !may_need_approval {
             return Ok(joined(router));
         }
         let duty = duty_from_wire(request.duty)?;
@@ -104,6 +108,9 @@ impl Services {
         if let Some(peer) = self.meta_leader(hop)? {
             let join = |mut client: ClusterClient, request| async move { client.join_cluster(request).await };
             return self.pass_on(peer, request, join).await;
+        }
+        if is_member {
+            return self.approve_replacement(&node_id, &address).await.map(|()| joined(router));
         }
         let _turn = self.0.settling.lock().await;
         let what = format!("node {node_id} cannot be announced at {address}");

@@ -12,8 +12,8 @@ use kotoba_consensus::{
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::{
-    bootstrap::{TIE_BREAKER, is_final, join_request},
-    data_dir::identity::{Identity, Membership},
+    bootstrap::{TIE_BREAKER, is_final, join_subject},
+    data_dir::{identity::Membership, node_key::PublicKey},
     handle::NodeHandle,
     peers::{GoneReason, PROTOCOL_VERSION},
 };
@@ -45,6 +45,9 @@ impl Services {
         }
         let joiner = Joiner::parse(&request)?;
         joiner.check_cluster(&handle.meta())?;
+        // The answer has the users' password hashes, and a member's incarnation is no secret.
+        let subject = join_subject(handle.meta().cluster_id, &joiner.address);
+        serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
         // Before it is passed on: an older leader would take it for an ordinary node.
         if joiner.is_tie_breaker && routing.level() < FeatureLevel::TIE_BREAKERS {
             let what = "a tie-breaker needs feature level 5, which the cluster does not have yet";
@@ -60,6 +63,8 @@ impl Services {
         match self.meta_leader(hop)? {
             None => {
                 self.settle(&joiner).await?;
+                // The joiner's key may have been unknown until now.
+                serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
                 Ok(joined(&serving.router))
             }
             Some(peer) => {
@@ -75,6 +80,7 @@ impl Services {
         // One at a time: of two that want the same place the second finds the first in it.
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
+        let (has_keys, mut key) = (self.serving()?.router.routing.level() >= FeatureLevel::MEMBER_KEYS, None);
         let command = match joiner.standing(&meta)? {
             JoinStatus::Member if joiner.is_in_its_zone(&meta) => return Ok(()),
             JoinStatus::Member => {
@@ -91,7 +97,7 @@ impl Services {
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
             }
             JoinStatus::Unknown => {
-                self.check_reached(joiner).await?;
+                key = self.check_reached(joiner).await?;
                 MetaCommand::AddNode {
                     node_id: joiner.node.clone(),
                     address: joiner.address.clone(),
@@ -109,6 +115,10 @@ impl Services {
             }
             JoinStatus::Replacement(old) => {
                 self.check_gone(joiner, &meta, old).await?;
+                if has_keys {
+                    self.authorize_replacement(joiner, &meta.members[&old].address)?;
+                    key = self.check_reached(joiner).await?;
+                }
                 MetaCommand::ReplaceNode {
                     node_id: joiner.node.clone(),
                     address: joiner.address.clone(),
@@ -126,6 +136,9 @@ impl Services {
                 LevelRefusal::Joiner { needed }
             );
             return Err(ClusterError::new(ErrorCode::ProtocolVersion, what));
+        }
+        if let Some(key) = key.filter(|_| has_keys) {
+            self.register_keys(&[(joiner.incarnation, key)]).await?;
         }
         let level = joiner.level;
         let entry = match command {
@@ -145,11 +158,39 @@ impl Services {
         }
     }
 
-    /// A new node must be where it says it is: what moves to it could not arrive elsewhere.
-    async fn check_reached(&self, joiner: &Joiner) -> Result<(), ClusterError> {
-        let found = self.serving()?.router.peers.who_answers(&joiner.address).await;
-        if found.is_some_and(|hello| hello.incarnation == joiner.incarnation) {
+    /// An empty directory that takes a member's name is sent that member's data, so in a cluster with users it needs a credential.
+    fn authorize_replacement(&self, joiner: &Joiner, old_address: &str) -> Result<(), ClusterError> {
+        let (serving, Joiner { node, address, .. }) = (self.serving()?, joiner);
+        // Dialling it back checks that its certificate names the member's host.
+        let is_certified = self.0.access.has_mutual_tls() && address == old_address;
+        if !serving.users.exist()
+            || joiner.is_authorized
+            || is_certified
+            || serving.has_key_of(joiner.incarnation)
+        {
             return Ok(());
+        }
+        let what = format!(
+            "the cluster has users, so a member that has lost its data waits for `kotoba-cluster member add {node} {address}`, \
+             unless it has the cluster secret or an admin's password in --admin-password-file"
+        );
+        Err(ClusterError::new(ErrorCode::PermissionDenied, what))
+    }
+
+    /// Lets the empty directory that answers under a member's name take its place, on an admin's word.
+    pub(super) async fn approve_replacement(&self, node: &NodeId, address: &str) -> Result<(), ClusterError> {
+        let found = self.serving()?.router.peers.who_answers(address).await;
+        let waiting = found.filter(|hello| hello.is_waiting_as(node));
+        let key = waiting.and_then(|hello| Some((hello.incarnation, hello.public_key?)));
+        let _turn = self.0.settling.lock().await;
+        self.register_keys(key.as_slice()).await
+    }
+
+    /// A new node must be where it says it is: what moves to it could not arrive elsewhere. Returns its key.
+    async fn check_reached(&self, joiner: &Joiner) -> Result<Option<PublicKey>, ClusterError> {
+        let found = self.serving()?.router.peers.who_answers(&joiner.address).await;
+        if let Some(hello) = found.filter(|hello| hello.incarnation == joiner.incarnation) {
+            return Ok(hello.public_key);
         }
         let what = format!(
             "node {} cannot join now: it does not answer at {}, where it says it is",
@@ -216,13 +257,10 @@ pub(crate) struct Introduction {
 impl Introduction {
     pub(crate) fn new(
         services: &Services,
-        identity: &Identity,
+        request: v1::JoinRequest,
         membership: &Membership,
         zone: String,
     ) -> Self {
-        let (node_id, address) = (identity.node_id(), services.address());
-        let (cluster, level) = (membership.cluster_id, FeatureLevel::CURRENT);
-        let request = join_request(node_id, address, cluster, identity.incarnation(), level);
         let request = v1::JoinRequest { zone: Some(zone), ..request };
         Self { services: services.clone(), peer: membership.peer, request }
     }
@@ -274,6 +312,8 @@ struct Joiner {
     zone: Option<String>,
     level: FeatureLevel,
     is_tie_breaker: bool,
+    /// It has shown the cluster secret or an admin's password.
+    is_authorized: bool,
 }
 
 /// A joining node's status in the cluster, as far as this node knows.
@@ -322,6 +362,7 @@ impl Joiner {
             zone: request.zone.clone(),
             level: FeatureLevel::common(request.feature_level),
             is_tie_breaker: request.duty() == TIE_BREAKER,
+            is_authorized: request.is_authorized,
         })
     }
 

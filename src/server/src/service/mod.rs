@@ -22,6 +22,7 @@ pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod http;
 mod levels;
+mod member_keys;
 mod members;
 pub(crate) mod membership;
 pub(crate) mod metrics;
@@ -404,10 +405,10 @@ impl ClusterService for Services {
 
     async fn join_cluster(
         &self,
-        request: Request<v1::JoinRequest>,
+        mut request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let hop = Hop::of(request.metadata());
-        if let Err(error) = self.authorize_join(&request) {
+        if let Err(error) = self.authorize_join(&mut request) {
             return answer(Err(error));
         }
         answer(self.do_join(request.into_inner(), hop).await)

@@ -7,15 +7,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{MetaGroup, PartitionId},
     raft::{GroupId, ReplicaId},
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::{
-    bootstrap::join_request,
-    data_dir::identity::{Identity, Membership},
+    data_dir::identity::Identity,
     handle::{Command, status::name_of},
 };
 use kotoba_rpc::{
@@ -45,10 +43,7 @@ pub(crate) struct ReplicaRepair {
 }
 
 impl ReplicaRepair {
-    pub(crate) fn new(services: &Services, identity: &Identity, membership: &Membership) -> Self {
-        let (node_id, address) = (identity.node_id(), services.address());
-        let (cluster, level) = (membership.cluster_id, FeatureLevel::CURRENT);
-        let introduction = join_request(node_id, address, cluster, identity.incarnation(), level);
+    pub(crate) fn new(services: &Services, introduction: v1::JoinRequest) -> Self {
         Self { services: services.clone(), introduction, replaced: BTreeMap::new() }
     }
 

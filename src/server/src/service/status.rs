@@ -73,7 +73,7 @@ impl Services {
             id: self.node_id().0.clone(),
             address: self.address().to_owned(),
             state: state.into(),
-            warnings: self.0.access.warnings(),
+            warnings: self.0.access.exposure.warnings(),
             ..v1::NodeStatus::default()
         };
         v1::StatusResponse { nodes: vec![node], waiting_for, ..v1::StatusResponse::default() }
@@ -96,7 +96,10 @@ impl Services {
             state: state_of(&router.handle.shared, &groups).into(),
             feature_level: router.peers.offered_level().number(),
             fsyncs: router.handle.shared.log.syncs.load(Ordering::Relaxed),
-            warnings: self.0.access.warnings(),
+            warnings: self
+                .0
+                .access
+                .warnings(serving.users.exist() && serving.members_without_key().is_empty()),
             bolt: self.bolt_address(serving).unwrap_or_default(),
             ..v1::NodeStatus::default()
         };

@@ -43,6 +43,7 @@ fn alone_in(directory: &Path) -> NodeConfig {
         archive: None,
         logs: super::Logs::default(),
         without_passwords: false,
+        insecure: false,
     }
 }
 

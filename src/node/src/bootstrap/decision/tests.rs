@@ -18,6 +18,7 @@ fn plan() -> Plan {
 
 fn hello(name: &str, address: &str, incarnation: u8) -> PeerHello {
     PeerHello {
+        public_key: None,
         level: FeatureLevel::FIRST,
         data_dir_format: 0,
         node_id: NodeId::from(name),

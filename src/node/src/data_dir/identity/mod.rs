@@ -13,7 +13,7 @@
 //! starts, so that a node that may have voted never bootstraps again.
 
 use std::{
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -27,15 +27,13 @@ use kotoba_consensus::{
     raft::PeerId,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode, unless_full};
-use kotoba_runtime::{
-    fs::{self, File},
-    random,
-};
+use kotoba_runtime::{fs, random};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::sync_dir;
+
 pub const FILE: &str = "identity.json";
-const TEMPORARY: &str = "identity.json.new";
 /// The log's directory: where it exists, the identity must.
 const LOG: &str = "wal";
 /// What a new directory has, and every program reads.
@@ -197,6 +195,10 @@ impl Identity {
         let _turn = REWRITING.lock().unwrap_or_else(PoisonError::into_inner);
         let (format, record) = read(dir)?;
         if format < format_of(level) { write(dir, format_of(level), &record) } else { Ok(()) }
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// The node's name.
@@ -475,12 +477,7 @@ fn replace(dir: &Path, path: &Path, format: u32, record: &Record) -> io::Result<
     let envelope = EnvelopeRef { format, crc32: record.crc32(), identity: record };
     let mut json = serde_json::to_vec_pretty(&envelope)?;
     json.push(b'\n');
-    let temporary = dir.join(TEMPORARY);
-    let mut file = fs::patiently(|| File::create(&temporary))?;
-    file.write_all(&json)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    sync_dir(dir)
+    super::replace_file(dir, path, &json)
 }
 
 #[derive(Serialize)]
@@ -488,10 +485,6 @@ struct EnvelopeRef<'a> {
     format: u32,
     crc32: u32,
     identity: &'a Record,
-}
-
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    fs::patiently(|| File::open(dir))?.sync_all()
 }
 
 #[cfg(test)]

@@ -172,7 +172,7 @@ fn a_changed_byte_is_noticed_or_means_nothing() {
 #[test]
 fn what_a_crash_left_of_a_write_is_ignored() {
     let dir = temporary();
-    fs::write(dir.path().join(TEMPORARY), b"{\"form").expect("writes");
+    fs::write(dir.path().join("identity.json.new"), b"{\"form").expect("writes");
     let identity = Identity::open(dir.path(), &node("n1")).expect("begins");
     let again = Identity::open(dir.path(), &node("n1")).expect("opens");
     assert_eq!(identity.incarnation(), again.incarnation());

@@ -6,7 +6,14 @@ fn identity(dir: &tempfile::TempDir, name: &str) -> Identity {
 
 fn hello_of(identity: &Identity) -> LocalHello {
     let addresses = vec!["127.0.0.1:1".into(), "127.0.0.1:2".into()];
-    LocalHello::new(identity, "127.0.0.1:1".into(), addresses, 8, 3)
+    LocalHello::new(
+        identity,
+        crate::data_dir::node_key::NodeKey::of_seed(&[1; 32]).unwrap(),
+        "127.0.0.1:1".into(),
+        addresses,
+        8,
+        3,
+    )
 }
 
 fn found(identity: &mut Identity) {

@@ -9,7 +9,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
         certified_user, client_address,
-        credentials::{AUTHORIZATION, Caller},
+        credentials::{AUTHORIZATION, Caller, PROOF_HEADER, parse_proof},
         database::{self, DatabaseRef},
         is_certified_client,
         secret::SECRET_HEADER,
@@ -112,7 +112,11 @@ impl Services {
         match (caller, certified_user(call)) {
             _ if self.0.access.without_passwords => Ok(Login::trusted()),
             (Some(Caller::User(credentials)), _) => serving.authenticate(Some(credentials), address).await,
-            (Some(Caller::Member(directory)), _) if is_member(directory) => Ok(Login::trusted()),
+            (Some(Caller::Member(directory)), _) if is_member(directory) => {
+                let proof = call.headers.get(PROOF_HEADER).map(|header| parse_proof(header.as_bytes()));
+                serving.router.peers.verify_member(Incarnation(directory), &proof.unwrap_or_default())?;
+                Ok(Login::trusted())
+            }
             (None, Some(user)) if serving.users.exist() => {
                 serving.users.authenticate_certified(user, address, serving.catch_up()).await
             }

@@ -1,7 +1,7 @@
 //! Access control for the gRPC port: `methods` says what each method requires, and `gate` enforces it before any service sees a call.
 //!
 //! A call is a *peer's* unless its certificate is a client's or it lacks the cluster secret. A peer names itself as a member by its
-//! data directory's id, which is no secret: so without mutual TLS or a cluster secret anybody can pose as a member.
+//! data directory's id. Once there are users it must also prove that with the directory's key.
 
 mod call_record;
 mod gate;
@@ -24,7 +24,7 @@ use kotoba_rpc::{
 use tokio::time::timeout;
 use tonic::{Request, Status, codegen::http::Extensions};
 
-use super::{Answers, Services, Serving, audit::Entry};
+use super::{Answers, Services, Serving, audit::Entry, members::Hop};
 
 /// How long a node tries to fetch the latest users, before it goes by those it knows.
 const CATCH_UP: Duration = Duration::from_millis(500);
@@ -42,12 +42,24 @@ pub(crate) struct Access {
 
 impl Access {
     /// For `status`.
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let is_closed = self.exposure.grpc.1.is_some()
-            || self.cluster_secret.as_ref().is_some_and(ClusterSecret::is_required);
+    pub(super) fn warnings(&self, are_members_authenticated: bool) -> Vec<String> {
         let mut warnings = self.exposure.warnings();
-        warnings.extend((!is_closed).then(|| OPEN_PEER_CALLS.to_owned()));
+        let is_open = !are_members_authenticated && !self.screens_peers();
+        warnings.extend(is_open.then(|| OPEN_PEER_CALLS.to_owned()));
         warnings
+    }
+
+    /// Whether every peer call needs a certificate or the cluster secret.
+    pub(crate) fn screens_peers(&self) -> bool {
+        self.has_mutual_tls() || self.requires_secret()
+    }
+
+    pub(super) fn has_mutual_tls(&self) -> bool {
+        self.exposure.grpc.1.is_some()
+    }
+
+    fn requires_secret(&self) -> bool {
+        self.cluster_secret.as_ref().is_some_and(ClusterSecret::is_required)
     }
 
     /// Refuses a call that is not a peer's.
@@ -109,10 +121,10 @@ impl Serving {
 }
 
 impl Services {
-    /// A node may come by itself, but only an admin announces one.
+    /// A node may come by itself, but only an admin announces one. Notes in the request whether its node has shown a credential.
     pub(super) fn authorize_join(
         &self,
-        request: &Request<kotoba_db_cluster_proto::v1::JoinRequest>,
+        request: &mut Request<kotoba_db_cluster_proto::v1::JoinRequest>,
     ) -> Result<(), ClusterError> {
         if request.get_ref().incarnation.is_empty() {
             return self.serving()?.users.authorize(
@@ -122,7 +134,15 @@ impl Services {
             );
         }
         let token = request.metadata().get(SECRET_HEADER).map(|token| token.as_bytes());
-        self.0.access.authenticate_peer(request.extensions(), token)
+        self.0.access.authenticate_peer(request.extensions(), token)?;
+        let is_admin = self.serving()?.users.allows(&Permit::of(request).login, Some(Role::Admin));
+        // A member that forwards the request is an admin itself, and reports what the joining node has shown.
+        let is_authorized = match Hop::of(request.metadata()) {
+            Hop::First => is_admin,
+            Hop::PassedOn => is_admin && request.get_ref().is_authorized,
+        };
+        request.get_mut().is_authorized = is_authorized || self.0.access.requires_secret();
+        Ok(())
     }
 
     /// Ends a stream when its login expires or loses the role, or its database is dropped.

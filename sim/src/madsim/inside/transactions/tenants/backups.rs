@@ -169,7 +169,8 @@ pub(super) async fn restore(
     };
     Backup::check(directory, manifest, &|| ())?.restore_into(first, || Ok(cluster::open_store()?))?;
     let config = ClusterConfig { partition_count: manifest.partitions.len(), ..ClusterConfig::default() };
-    let mut builder = KotobaCluster::builder(id).config(config).tuning(tuning).data_dir(cluster::DATA);
+    let mut builder =
+        KotobaCluster::builder(id).config(config).tuning(tuning).data_dir(cluster::DATA).insecure();
     if worker.profile.tls {
         builder = builder.tls(tls_files());
     }

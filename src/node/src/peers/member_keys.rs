@@ -1,0 +1,134 @@
+//! Authenticates members by their [keys](crate::data_dir::node_key), which a register of the meta group lists.
+//!
+//! A cluster without users is open to everybody, so proofs are required only once there are users. A joining node's key is registered
+//! before the node is admitted, so whoever knows a member knows its key. The founders' keys, and those of a cluster that is upgraded,
+//! are collected when the feature level has risen.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use bytes::Bytes;
+use kotoba_consensus::placement::{Incarnation, Register, Registers};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    net::channels::Prover,
+};
+use tokio::sync::watch;
+
+use crate::{
+    data_dir::node_key::{NodeKey, PublicKey},
+    handle::Shared,
+};
+
+/// The value of [`Register::MemberKeys`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberKeys(pub BTreeMap<Incarnation, PublicKey>);
+
+impl MemberKeys {
+    /// # Errors
+    /// If the register is damaged.
+    pub fn of(registers: &Registers) -> Result<Self, ClusterError> {
+        match registers.get(Register::MemberKeys) {
+            [] => Ok(Self::default()),
+            bytes => postcard::from_bytes(bytes)
+                .map(Self)
+                .map_err(|_| ClusterError::new(ErrorCode::Internal, "the members' keys cannot be read")),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(&self.0).expect("plain data always encodes")
+    }
+}
+
+/// Checks proofs against the registers that this node knows.
+#[derive(Debug)]
+pub struct Authenticator {
+    registers: watch::Receiver<Arc<Registers>>,
+    /// The hash of each member's last accepted proof and audience. Comparing these takes constant time.
+    accepted: Mutex<BTreeMap<Incarnation, blake3::Hash>>,
+}
+
+impl Authenticator {
+    pub(crate) fn new(registers: watch::Receiver<Arc<Registers>>) -> Self {
+        Self { registers, accepted: Mutex::default() }
+    }
+
+    /// Whether members must prove who they are.
+    pub fn is_enforcing(&self) -> bool {
+        !self.registers.borrow().get(Register::Users).is_empty()
+    }
+
+    /// # Errors
+    /// If the sender must prove that it is this data directory, and has not.
+    pub fn verify(&self, sender: Incarnation, audience: &[u8], proof: &[u8]) -> Result<(), ClusterError> {
+        if !self.is_enforcing() {
+            return Ok(());
+        }
+        let hash = blake3::keyed_hash(blake3::hash(audience).as_bytes(), proof);
+        let mut accepted = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        if accepted.get(&sender) == Some(&hash) {
+            return Ok(());
+        }
+        let keys = MemberKeys::of(&self.registers.borrow())?;
+        match keys.0.get(&sender) {
+            Some(key) if key.accepts(audience, proof) => _ = accepted.insert(sender, hash),
+            Some(_) => {
+                let what = format!(
+                    "the caller lacks the key of data directory {sender}, which is in its file node.key"
+                );
+                return Err(ClusterError::new(ErrorCode::ClusterSecret, what));
+            }
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+/// Addresses this node's proofs to the members that the meta group knows.
+#[derive(Debug)]
+pub(crate) struct MemberProver {
+    pub(crate) key: Arc<NodeKey>,
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Prover for MemberProver {
+    fn proof_for(&self, address: &str) -> Option<Bytes> {
+        let meta = self.shared.meta();
+        // A dead member may still have the address of its successor, which has the higher number.
+        let (_, member) = meta.active().filter(|(_, member)| member.address == address).last()?;
+        Some(self.key.proof_for(member.incarnation))
+    }
+}
+
+/// That of a cluster without users.
+#[cfg(test)]
+impl Default for Authenticator {
+    fn default() -> Self {
+        Self::new(watch::channel(Arc::default()).1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_is_required_once_there_are_users_and_holds_for_one_sender_and_receiver() {
+        let [sender, receiver, third] = [1, 2, 3].map(|byte| Incarnation([byte; 16]));
+        let [key, other_key] = [1, 2].map(|byte| NodeKey::of_seed(&[byte; 32]).unwrap());
+        let (registers, known) = watch::channel(Arc::<Registers>::default());
+        let set = |register, value| registers.send_modify(|all| Arc::make_mut(all).set(register, value));
+        let authenticator = Authenticator::new(known);
+        let accepts = |proof: &[u8]| authenticator.verify(sender, &receiver.0, proof).is_ok();
+
+        set(Register::MemberKeys, MemberKeys([(sender, key.public())].into()).encode());
+        assert!(accepts(&[]));
+        set(Register::Users, vec![1]);
+        assert!(accepts(&key.proof_for(receiver)));
+        assert!(!accepts(&[]) && !accepts(&key.proof_for(third)) && !accepts(&other_key.proof_for(receiver)));
+        assert!(authenticator.verify(sender, &third.0, &key.proof_for(receiver)).is_err());
+    }
+}
