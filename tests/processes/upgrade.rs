@@ -21,7 +21,7 @@ use crate::{
 };
 
 const PARTITIONS: u32 = 8;
-const HIGHEST_LEVEL: u32 = 10;
+const HIGHEST_LEVEL: u32 = 11;
 /// Writes that show that the load goes on.
 const SOME: u64 = 20;
 

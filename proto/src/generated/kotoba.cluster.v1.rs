@@ -637,6 +637,9 @@ pub struct ScanRequest {
     /// Only nodes with one of these keys, found by an index. Nodes of earlier versions send others too.
     #[prost(string, repeated, tag = "6")]
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Reads the living entities of one kind in the snapshot at this timestamp, which `db.timestamp()` returns. 0: the latest state.
+    #[prost(uint64, tag = "7")]
+    pub snapshot: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
@@ -651,6 +654,9 @@ pub struct ScanResponse {
     /// By CID, of the entities that have any. Not with `keys`.
     #[prost(map = "string, message", tag = "5")]
     pub marks: ::std::collections::HashMap<::prost::alloc::string::String, Marks>,
+    /// That of the request. Nodes below feature level 11 ignore it, and send 0.
+    #[prost(uint64, tag = "6")]
+    pub snapshot: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmRequest {
@@ -737,6 +743,9 @@ pub struct LookRequest {
     /// In place of looks, from feature level 4 on: one question for many partitions, which has one answer.
     #[prost(bytes = "bytes", tag = "3")]
     pub errand: ::prost::bytes::Bytes,
+    /// An erasure reads a dropped database, whose seal keeps all other readers out.
+    #[prost(bool, tag = "4")]
+    pub reads_dropped: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionLook {

@@ -1,4 +1,6 @@
 //! `backup`: the state of every partition as files, taken while the cluster serves.
+//!
+//! The backup of a whole cluster is that of `neo4j`, with one for each further database in the folder [`FURTHER`].
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +19,8 @@ use kotoba_node::backup::{
 };
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_runtime::tasks;
+use kotoba_runtime::{fs, tasks};
+use kotoba_session::history::point_in_time::PointInTime;
 use kotoba_txn::Timestamp;
 use serde_json::json;
 use tokio::{
@@ -27,7 +30,13 @@ use tokio::{
 };
 use tonic::Streaming;
 
-use super::{args::BackupArgs, connect::connect, history, output, progress::Progress};
+use super::{
+    args::BackupArgs,
+    connect::connect,
+    databases::{self, Further},
+    history, output,
+    progress::Progress,
+};
 
 /// Partitions saved at the same time.
 const TOGETHER: usize = 64;
@@ -37,16 +46,93 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A node that sends nothing for so long is given up for another one.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
+/// Has the further databases' backups under their names, and their list.
+pub(super) const FURTHER: &str = "databases";
+/// No database has an underscore in its name.
+pub(super) const LIST: &str = "_list.json";
+
 pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let is_named = args.connect.database_name().is_some();
-    let client = connect(args.connect).await?;
-    let began = Instant::now();
-    let cluster = client.refresh().await?;
+    let (client, began) = (connect(args.connect).await?, Instant::now());
+    let (as_of, level) =
+        (args.as_of.as_deref(), args.feature_level.map_or(FeatureLevel::CURRENT, FeatureLevel::common));
     let unfinished = Unfinished::begin(&args.directory)?;
-    let as_of = match args.as_of {
+    let first = save_database(&client, unfinished.path(), as_of, level).await?;
+    // Without a timestamp the cluster has run no statement, so it has no other database.
+    let further =
+        if is_named || first.number.is_none() { Vec::new() } else { databases::further(&client).await? };
+    if !further.is_empty() && (!as_of.is_none_or(is_time) || level < FeatureLevel::COMMIT_IDS) {
+        let what = "the cluster has several databases, each with its own timestamps: add --database, or give --as-of a time and \
+                    leave out --feature-level";
+        return Err(ClusterError::new(ErrorCode::Usage, what));
+    }
+    let (mut all, folder) = (vec![first], unfinished.path().join(FURTHER));
+    let mut listed = Vec::new();
+    for database in further {
+        output::message(&format!("saving the database {}", database.name));
+        let saving = async |client: Client| {
+            fs::create_private_dir(&folder).map_err(|error| unwritable(&folder, &error))?;
+            let unfinished = Unfinished::begin(&folder.join(&database.name))?;
+            let saved = save_database(&client, unfinished.path(), as_of, level).await?;
+            unfinished.finish(None, MANIFEST).map(|()| saved)
+        };
+        if let Some(saved) = databases::visit(&client, &database, saving).await? {
+            all.push(saved);
+            listed.push(database);
+        }
+    }
+    if folder.exists() {
+        write_list(&folder, &listed).map_err(|error| unwritable(&folder.join(LIST), &error))?;
+    }
+    unfinished.finish(None, MANIFEST)?;
+
+    let count: usize = all.iter().map(|saved| saved.partitions).sum();
+    let bytes: u64 = all.iter().map(|saved| saved.bytes).sum();
+    let (seconds, names) =
+        (began.elapsed().as_secs_f64(), Vec::from_iter(listed.iter().map(|database| &database.name)));
+    let summary = json!({
+        "partitions": count, "bytes": bytes, "seconds": seconds, "number": all[0].number, "further_databases": names,
+    });
+    output::print(args.output.output, &summary, || {
+        let of = if listed.is_empty() { String::new() } else { format!(" of {} databases", all.len()) };
+        format!(
+            "{count} partitions{of}, {bytes} bytes in {}, read back and verified",
+            args.directory.display()
+        )
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn write_list(folder: &Path, listed: &[Further]) -> std::io::Result<()> {
+    let file = std::fs::File::create(folder.join(LIST))?;
+    serde_json::to_writer_pretty(&file, listed)?;
+    file.sync_all()?;
+    std::fs::File::open(folder)?.sync_all()
+}
+
+/// Whether a point in time means the same in every database.
+pub(super) fn is_time(when: &str) -> bool {
+    matches!(PointInTime::parse(&Value::String(when.into()), ""), Ok(PointInTime::Time(_)))
+}
+
+struct SavedDatabase {
+    partitions: usize,
+    bytes: u64,
+    /// The timestamp of its snapshot.
+    number: Option<u64>,
+}
+
+async fn save_database(
+    client: &Client,
+    dir: &Path,
+    as_of: Option<&str>,
+    level: FeatureLevel,
+) -> Result<SavedDatabase, ClusterError> {
+    let cluster = client.refresh().await?;
+    let as_of = match as_of {
         Some(when) => {
             let snapshot = history::call(
-                &client,
+                client,
                 "AS OF $when CALL db.timestamp()",
                 [("when", Value::String(when.into()))],
             )
@@ -55,14 +141,13 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
         }
         None => None,
     };
-    let level = args.feature_level.map_or(FeatureLevel::CURRENT, FeatureLevel::common);
-    let (dir, mut begun) = (unfinished.path(), client.begin_backup(level).await?);
-    let mut saved = save_all(&client, cluster.partition_count, dir, level).await?;
+    let mut begun = client.begin_backup(level).await?;
+    let mut saved = save_all(client, cluster.partition_count, dir, level).await?;
     if begun.number == 0 {
         begun = client.begin_backup(level).await?;
         if begun.number > 0 {
             output::message("the cluster's first transaction has come between: the backup begins again");
-            saved = save_all(&client, cluster.partition_count, dir, level).await?;
+            saved = save_all(client, cluster.partition_count, dir, level).await?;
         }
     }
     let number = Some(begun.number).filter(|number| *number > 0);
@@ -104,32 +189,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
         }
     }
     manifest.write(dir)?;
-    let number = manifest.timestamp().map(|timestamp| timestamp.0);
-    unfinished.finish(None, MANIFEST)?;
-
-    // Without a timestamp the cluster has run no statement, so it has no other database, and this must not be its first.
-    if !is_named && number.is_some() {
-        tell_of_other_databases(&client).await;
-    }
-
-    let seconds = began.elapsed().as_secs_f64();
-    let summary = json!({ "partitions": count, "bytes": bytes, "seconds": seconds, "number": number });
-    output::print(args.output.output, &summary, || {
-        format!("{count} partitions, {bytes} bytes in {}, read back and verified", args.directory.display())
-    })?;
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn tell_of_other_databases(client: &Client) {
-    let counting =
-        "SHOW DATABASES YIELD name WHERE NOT name IN ['neo4j', 'system'] RETURN count(*) AS others";
-    if let Ok(row) = history::call(client, counting, []).await
-        && let Some(others @ 1..) = row["others"].as_u64()
-    {
-        output::message(&format!(
-            "this backup has only the database neo4j: save the other {others} with --database NAME"
-        ));
-    }
+    Ok(SavedDatabase { partitions: count, bytes, number: manifest.timestamp().map(|timestamp| timestamp.0) })
 }
 
 /// The backup at an earlier timestamp. Says so if its schema may not be that of the time.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::Args;
+use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, Records};
 use kotoba_graph::Cid;
 use kotoba_query::{self as query, Map, Value};
@@ -23,11 +24,11 @@ use serde_json::Value as Json;
 use super::{
     args::{ConnectArgs, OutputArgs},
     connect::connect,
-    output,
+    databases, output,
     serve::stop_signal,
 };
 
-/// The exit status while a node's files still hold erased data.
+/// The exit status while a node's files or a related database still hold erased data.
 const PENDING: u8 = 3;
 const REPORT: Duration = Duration::from_secs(5);
 
@@ -65,7 +66,8 @@ pub(super) struct EraseArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct RetentionArgs {
-    /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted permanently.
+    /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted permanently. Without --database
+    /// this is the cluster's default: it holds for neo4j, for new databases, and for those that had the former default.
     #[arg(value_name = "TIME")]
     period: Option<String>,
     #[command(flatten)]
@@ -161,10 +163,15 @@ pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
     let names = |column: &str| {
         Vec::from_iter(result[column].as_array().into_iter().flatten().filter_map(Json::as_str))
     };
-    let (unknown, pending) = (names("unknown"), names("pending"));
+    let [unknown, pending, erased_in, held_by] = ["unknown", "pending", "erasedIn", "heldBy"].map(names);
     output::print(args.output.output, &result, || {
         let what = if args.history_only { "the history of " } else { "" };
-        format!("erased {what}{} nodes and {} relationships", result["nodes"], result["relationships"])
+        let also = if erased_in.is_empty() {
+            String::new()
+        } else {
+            format!(", and their copies in {}", erased_in.join(", "))
+        };
+        format!("erased {what}{} nodes and {} relationships{also}", result["nodes"], result["relationships"])
     })?;
     if !pending.is_empty() {
         output::message(&format!(
@@ -178,7 +185,7 @@ pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
             unknown.join(", ")
         )));
     }
-    Ok(if pending.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(PENDING) })
+    Ok(if pending.is_empty() && held_by.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(PENDING) })
 }
 
 pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterError> {
@@ -191,11 +198,37 @@ pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterEr
             )
         }),
     };
-    let (period, client) = (args.period.as_deref().map(parse).transpose()?, connect(args.connect).await?);
-    let result = match period {
-        Some(period) => call(&client, "CALL db.retention.set($period)", [("period", period)]).await?,
-        None => call(&client, "CALL db.retention()", []).await?,
+    let (period, is_named) =
+        (args.period.as_deref().map(parse).transpose()?, args.connect.database_name().is_some());
+    let client = connect(args.connect).await?;
+    let change = async |client: &Client, period: Option<&Value>| match period {
+        Some(period) => call(client, "CALL db.retention.set($period)", [("period", period.clone())]).await,
+        None => call(client, "CALL db.retention()", []).await,
     };
+    let mut result = change(&client, period.as_ref()).await?;
+    if !is_named && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number() {
+        let reading = "CALL db.settings() YIELD name, value WHERE name = 'default_retention' RETURN value";
+        let former = call(&client, reading, []).await?["value"]
+            .as_str()
+            .map(parse)
+            .transpose()?
+            .map(|it| to_json(&it));
+        let following = async |client: Client| {
+            let own = change(&client, None).await?;
+            let follows = period.is_some() && own["period"] == former.clone().unwrap_or_default();
+            if follows { change(&client, period.as_ref()).await } else { Ok(own) }
+        };
+        for database in databases::further(&client).await? {
+            if let Some(own) = databases::visit(&client, &database, following).await? {
+                result["further_databases"][&database.name] = own;
+            }
+        }
+        // Last, so that a command that has failed midway finds the same databases again.
+        if let Some(text) = args.period {
+            let setting = "CALL db.settings.set('default_retention', $period) YIELD name RETURN count(*)";
+            call(&client, setting, [("period", Value::String(text.into()))]).await?;
+        }
+    }
     output::print(args.output.output, &result, || {
         let mut text = format!("retention: {}", result["period"].as_str().unwrap_or("forever"));
         let mut add = |line: String| text.extend(["\n", &line]);
@@ -214,6 +247,9 @@ pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterEr
                 hold["expires"].as_str().unwrap_or("?")
             ));
         }
+        for (name, own) in result["further_databases"].as_object().into_iter().flatten() {
+            add(format!("database {name}: {}", own["period"].as_str().unwrap_or("forever")));
+        }
         text
     })?;
     Ok(ExitCode::SUCCESS)
@@ -221,7 +257,9 @@ pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterEr
 
 pub(super) fn duration(duration: Duration) -> Value {
     let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    Value::Duration(query::Duration { months: 0, days: 0, seconds, nanoseconds: duration.subsec_nanos() })
+    // As `db.retention()` writes a period.
+    let (days, seconds) = (seconds / 86_400, seconds % 86_400);
+    Value::Duration(query::Duration { months: 0, days, seconds, nanoseconds: duration.subsec_nanos() })
 }
 
 /// The only row of a statement, as an object.

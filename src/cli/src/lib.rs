@@ -12,6 +12,7 @@ mod bench;
 mod block;
 mod cert;
 mod connect;
+mod databases;
 mod demo;
 mod edge;
 mod entity;
@@ -43,6 +44,7 @@ mod refused;
 mod removed;
 mod resources;
 mod restore;
+mod restored_node;
 mod secret;
 mod serve;
 mod settings;
@@ -84,10 +86,11 @@ fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, Cluster
     let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
     command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::say_when).map_err(failed)?;
     let (role, running): (_, Running) = match command {
-        // It runs a node to load further databases.
-        Some(command @ Command::Archive { command: archive::ArchiveCommand::Restore(_) }) => {
-            (Role::LoneNode, dispatch(command))
-        }
+        // They run a node to load further databases.
+        Some(
+            command @ (Command::Restore(_)
+            | Command::Archive { command: archive::ArchiveCommand::Restore(_) }),
+        ) => (Role::LoneNode, dispatch(command)),
         Some(command) => (Role::Client, dispatch(command)),
         None => {
             let settings = settings::Settings::gather(node, |name| std::env::var(name).ok())?;
@@ -159,7 +162,7 @@ fn dispatch(command: Command) -> Running {
         Command::Backup(args) => Box::pin(backup::run(args)),
         Command::Archive { command } => Box::pin(archive::run(command)),
         Command::Load(args) => Box::pin(load::run(args)),
-        Command::Restore(args) => Box::pin(async move { restore::run(*args) }),
+        Command::Restore(args) => Box::pin(restore::run(*args)),
         Command::Recover { command } => Box::pin(async move { recover::run(command) }),
         Command::Generate(args) => Box::pin(async move { generate::run(args) }),
         Command::Bench(args) => Box::pin(bench::run(args)),

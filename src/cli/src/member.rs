@@ -60,6 +60,7 @@ async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     let duty = if args.learner { v1::Duty::Learn } else { v1::Duty::Vote };
     let cluster = client.announce(&args.node_id, &args.address, duty).await?;
     let known = cluster.nodes.iter().find(|node| node.id == args.node_id).and_then(routes::address_of);
+    let is_member = known.is_some();
     if let Some(address) = known.filter(|address| *address != args.address) {
         let what =
             format!("node {} is a member already, at {address}, not at {}", args.node_id, args.address);
@@ -74,7 +75,20 @@ async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     );
     let (node_id, done) = (&args.node_id, Done::Answers);
     let watch = Watch { client: &client, node_id, what: "receives", expected: &expected, done };
-    finish(&watch, args.wait.no_wait, args.output.output).await
+    // The approval of an emptied member is for the directory that answers at its address, so it is repeated until one does.
+    let approve = async || client.announce(&args.node_id, &args.address, duty).await.map(drop);
+    let approving = async {
+        loop {
+            sleep(LOOK).await;
+            _ = approve().await;
+        }
+    };
+    let finished = tokio::select! {
+        biased;
+        finished = finish(&watch, args.wait.no_wait, args.output.output) => finished?,
+        never = approving, if is_member => never,
+    };
+    if is_member { approve().await.map(|()| finished) } else { Ok(finished) }
 }
 
 async fn assign(args: DutyArgs, duty: v1::Duty, replicas: Option<u32>) -> Result<ExitCode, ClusterError> {

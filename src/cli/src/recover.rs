@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
+use kotoba_consensus::placement::database::DEFAULT_NAME;
 use kotoba_node::backup::recover::{self, Plan};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
@@ -9,11 +10,16 @@ use super::{args::RecoverCommand, output, progress::Progress};
 
 pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
     match command {
-        RecoverCommand::Plan { directories, database } => plan(&directories, &database),
-        RecoverCommand::Apply { plan, confirm, consistent, backup } => {
+        RecoverCommand::Plan { directories, database } => plan(&directories, database.as_deref()),
+        RecoverCommand::Apply { plan, confirm, consistent, partial, backup } => {
             let plan = Plan::read(&plan)?;
             if confirm != plan.confirm {
                 let what = format!("this plan needs --confirm {:?}, not {confirm:?}", plan.confirm);
+                return Err(ClusterError::new(ErrorCode::Usage, what));
+            }
+            if may_split_transactions(&plan) && !consistent && !partial {
+                let what = "the latest transactions may be left in part: choose --consistent, which goes back to the last complete \
+                            state, or --partial, which keeps every write";
                 return Err(ClusterError::new(ErrorCode::Usage, what));
             }
             let progress = Progress::new("recover", plan.partitions.len() as u64);
@@ -39,9 +45,16 @@ pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
 }
 
 /// The plan is data; what it says is also told in a few lines.
-fn plan(directories: &[PathBuf], database: &str) -> Result<ExitCode, ClusterError> {
+fn plan(directories: &[PathBuf], database: Option<&str>) -> Result<ExitCode, ClusterError> {
     output::message("reading the logs and graphs of the data directories …");
-    let (plan, others) = recover::plan(directories, database)?;
+    let (plan, others) = recover::plan(directories, database.unwrap_or(DEFAULT_NAME))?;
+    if database.is_none() && !others.is_empty() {
+        let what = format!(
+            "each database needs a plan of its own: add --database with {DEFAULT_NAME}, {}",
+            others.join(", ")
+        );
+        return Err(ClusterError::new(ErrorCode::Usage, what));
+    }
     let json = serde_json::to_string(&plan).expect("texts and numbers always become JSON");
     output::line(&json)?;
     for planned in plan.partitions.iter().filter(|planned| !planned.complete) {
@@ -58,9 +71,17 @@ fn plan(directories: &[PathBuf], database: &str) -> Result<ExitCode, ClusterErro
             others.join(", ")
         ));
     }
-    let is_nothing_lost = plan.partitions.iter().all(|planned| planned.from.is_some());
-    if is_nothing_lost && plan.partitions.iter().any(|planned| !planned.complete) {
-        output::message("the latest transactions may be there in part; --consistent leaves those out");
+    if may_split_transactions(&plan) {
+        output::message(
+            "the latest transactions may be there in part: add --consistent to leave those out, or --partial to keep them",
+        );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the operator has to choose. With a lost partition no consistent state is left, which the confirmation says.
+fn may_split_transactions(Plan { partitions, .. }: &Plan) -> bool {
+    partitions.len() > 1
+        && partitions.iter().all(|planned| planned.from.is_some())
+        && partitions.iter().any(|planned| !planned.complete)
 }

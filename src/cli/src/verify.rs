@@ -20,7 +20,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode, ExitStatus};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use super::{args::VerifyArgs, connect::connect, output, progress::Progress};
+use super::{args::VerifyArgs, connect::connect, databases, output, progress::Progress};
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long a member may take to apply the log up to the marker.
@@ -35,10 +35,41 @@ const ROUNDS_PER_MESSAGE: u64 = 5;
 const PAGE: u32 = 1000;
 
 pub(super) async fn run(args: VerifyArgs) -> Result<ExitCode, ClusterError> {
+    let is_named = args.connect.database_name().is_some();
     let client = connect(args.connect).await?;
-    let verdict = verify(&client).await?;
-    output::print(args.output.output, &verdict.json(), || verdict.sentence())?;
-    let Some(error) = verdict.error() else { return Ok(ExitCode::SUCCESS) };
+    let (first, mut others) = (verify(&client).await?, Vec::new());
+    let (mut json, mut text, mut errors) = (first.json(), first.sentence(), Vec::from_iter(first.error()));
+    let further = match if is_named { Ok(Vec::new()) } else { databases::further(&client).await } {
+        Ok(further) => further,
+        // What was found is shown even if the cluster cannot list its databases.
+        Err(error) => {
+            errors.push(error);
+            Vec::new()
+        }
+    };
+    for database in further {
+        match databases::visit(&client, &database, async |client| verify(&client).await).await {
+            Ok(verdict) => others.extend(verdict.map(|verdict| (database.name, verdict))),
+            Err(error) => errors.push(error),
+        }
+    }
+    if !others.is_empty() {
+        text = format!("database neo4j: {text}");
+    }
+    for (name, verdict) in others {
+        text += &format!("\ndatabase {name}: {}", verdict.sentence());
+        json["further_databases"][&name] = verdict.json();
+        let named = |error: ClusterError| {
+            ClusterError::new(error.code(), format!("in the database {name}: {}", error.what()))
+        };
+        errors.extend(verdict.error().map(named));
+    }
+    json["equal"] = errors.is_empty().into();
+    output::print(args.output.output, &json, || text)?;
+    // A difference matters more than a member that was not compared.
+    let Some(error) = errors.iter().min_by_key(|error| error.code() != ErrorCode::StatesDiffer) else {
+        return Ok(ExitCode::SUCCESS);
+    };
     output::message(&error.report());
     Ok(ExitCode::from(error.code().exit_status().number()))
 }

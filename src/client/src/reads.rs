@@ -224,6 +224,31 @@ impl Client {
         Ok(page)
     }
 
+    /// The same in the snapshot at a timestamp of `db.timestamp()`.
+    ///
+    /// # Errors
+    /// No answer within the deadline, or the snapshot has expired.
+    #[doc(hidden)]
+    pub async fn scan_snapshot(
+        &self,
+        partition: PartitionId,
+        kind: Kind,
+        resume: bytes::Bytes,
+        limit: u32,
+        snapshot: u64,
+    ) -> Result<v1::ScanResponse, ClusterError> {
+        let kind = kind.name().to_owned();
+        let request =
+            v1::ScanRequest { partition: partition.0, resume, limit, kind, snapshot, ..Default::default() };
+        let page = self.scan_page(Some(partition), &request).await?;
+        if page.snapshot != snapshot {
+            let what =
+                "a node runs an earlier version, which cannot scan a snapshot: finish the upgrade first";
+            return Err(ClusterError::new(kotoba_rpc::error::ErrorCode::ProtocolVersion, what));
+        }
+        Ok(page)
+    }
+
     async fn scan_for(
         &self,
         partition: PartitionId,
@@ -235,7 +260,7 @@ impl Client {
         let from = ReadFrom { partition: Some(partition), ..from };
         let (partition, options) = (partition.0, from.options());
         let kind = kind.map_or("", Kind::name).to_owned();
-        let request = v1::ScanRequest { partition, resume, limit, options, kind, keys: Vec::new() };
+        let request = v1::ScanRequest { partition, resume, limit, options, kind, ..Default::default() };
         self.scan_page(from.route(), &request).await
     }
 

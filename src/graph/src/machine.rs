@@ -434,7 +434,7 @@ impl Applying<'_> {
         if let Some((request, entry)) =
             HistoryEntry::decode(self.group, payload).filter(|_| self.activation.is_some())
         {
-            if self.is_sealed() {
+            if self.is_sealed() && !(self.is_dropped() && matches!(entry, HistoryEntry::Erase { .. })) {
                 return Ok(ApplyResult::Nothing);
             }
             // Every outcome is final: a late duplicate must not erase an entity that was created again.

@@ -4,6 +4,7 @@
 //! counts on that. Other commands have no effect and no outcome.
 
 use bytes::Bytes;
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{placement::database::SealEpoch, raft::GroupId};
 use kotoba_storage::graph_store::{ReadView, StoreError};
 use kotoba_txn::{self as txn, Outcome, Timestamp};
@@ -70,6 +71,11 @@ impl Applying<'_> {
 
     pub(crate) fn is_sealed(&self) -> bool {
         self.seal.epoch.is_sealed() && !mutant!(M440)
+    }
+
+    /// Whether the seal is that of a drop, which still lets erasures in. Under the seal of a switch the target would miss them.
+    pub(crate) fn is_dropped(&self) -> bool {
+        self.is_sealed() && self.seal.timestamp == Timestamp::ZERO && self.level >= FeatureLevel::LINEAGE
     }
 
     /// Applies a transaction's entry to a sealed partition.

@@ -106,6 +106,11 @@ pub trait Supervisor: Monitor {
     /// What [`Monitor::reads_properties`] was told. A statement that commits in batches has one monitor for several transactions.
     fn properties(&self) -> &PropertyReads;
 
+    /// Whether its reads are served under the seal of a drop. Only an erasure's are.
+    fn reads_dropped(&self) -> bool {
+        false
+    }
+
     /// A transaction may keep a projection alive through this pin.
     fn on_pin(&self, _pin: &Arc<ProjectionPin>) {}
 }

@@ -73,6 +73,8 @@ pub struct ReadOptions {
     /// `None` for a linearizable read, which must see all that was acknowledged so far, not only what is below the timestamp.
     pub window: Option<LeaderWindow>,
     pub replicas: Replicas,
+    /// The seal of a drop does not refuse the reader.
+    pub reads_dropped: bool,
 }
 
 /// Which replicas may serve a read.
@@ -162,6 +164,7 @@ pub async fn read(
         wants_blocks: blocks == Blocks::Wanted,
         window: transport.window(),
         replicas: Replicas::Any,
+        reads_dropped: false,
     };
     let new =
         |place| PendingRead { place, ignored: Vec::from_iter(view.committing), ..PendingRead::default() };

@@ -31,11 +31,14 @@ pub enum DatabaseCommand<T = String> {
         destroys: bool,
         wait: Wait,
     },
+    /// `id` chooses among the dropped databases of the name.
     Undrop {
         name: T,
+        id: Option<u64>,
     },
     Purge {
         name: T,
+        id: Option<u64>,
         if_exists: bool,
     },
     /// `GRANT ROLE` or `REVOKE ROLE` with `ON DATABASE`.
@@ -55,6 +58,8 @@ pub struct Options {
     pub secondaries: Option<u64>,
     pub quota_mib: Option<u64>,
     pub removes_quota: bool,
+    /// A branch replaces its ancestor even if that has writes which the branch lacks.
+    pub discards_later_writes: bool,
 }
 
 /// How long a command waits for its database.
@@ -114,9 +119,9 @@ impl DatabaseCommand<Operand> {
             Self::Drop { ref name, if_exists, destroys, wait } => {
                 DatabaseCommand::Drop { name: name.value(parameters)?, if_exists, destroys, wait }
             }
-            Self::Undrop { ref name } => DatabaseCommand::Undrop { name: name.value(parameters)? },
-            Self::Purge { ref name, if_exists } => {
-                DatabaseCommand::Purge { name: name.value(parameters)?, if_exists }
+            Self::Undrop { ref name, id } => DatabaseCommand::Undrop { name: name.value(parameters)?, id },
+            Self::Purge { ref name, id, if_exists } => {
+                DatabaseCommand::Purge { name: name.value(parameters)?, id, if_exists }
             }
             Self::Roles { is_granted, ref roles, ref databases, ref users } => DatabaseCommand::Roles {
                 is_granted,

@@ -28,8 +28,9 @@ impl TransactionManager {
         Box::pin(async move {
             let (shared, database) = (&self.router.handle.shared, self.database());
             let is_latest = self.hears_meta_group().await?;
-            // A first reader would make every partition write, also on a full disk, and depend on the oracle from then on.
+            // A cluster's first reader makes every partition write, which a full disk would refuse. It refuses other writes too.
             let is_unused = database.id.is_default()
+                && shared.disk_full.load(Ordering::Relaxed)
                 && database.reserved.load(Ordering::Acquire) == 0
                 && [Register::Catalogue, Register::Users]
                     .iter()

@@ -16,6 +16,8 @@ const MILLION: u128 = 1_000_000;
 /// The clocks of all nodes.
 pub(super) struct Clocks {
     clocks: Mutex<BTreeMap<NodeId, Clock>>,
+    /// How far the wall clocks are ahead that somebody has set wrong.
+    wall_errors: Mutex<BTreeMap<NodeId, Duration>>,
     time: TimeHandle,
 }
 
@@ -51,7 +53,7 @@ fn nanos(nanos: u128) -> Duration {
 
 impl Simulator for Clocks {
     fn new(_: &GlobalRng, time: &TimeHandle, _: &Config) -> Self {
-        Self { clocks: Mutex::default(), time: time.clone() }
+        Self { clocks: Mutex::default(), wall_errors: Mutex::default(), time: time.clone() }
     }
 }
 
@@ -69,7 +71,14 @@ impl Clocks {
 
     /// The time since the run began, by a node's clock. It drifts and jumps with that.
     pub(super) fn wall_time(&self, node: NodeId) -> Duration {
+        let error = self.wall_errors.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied();
         self.show(node) - Clock::of(node, self.time.now_instant() - self.time.elapsed()).showed
+            + error.unwrap_or_default()
+    }
+
+    /// Sets a node's wall clock ahead, or right again. Its monotonic clock does not notice.
+    pub(super) fn set_wall_error(&self, node: NodeId, ahead: Duration) {
+        self.wall_errors.lock().unwrap_or_else(PoisonError::into_inner).insert(node, ahead);
     }
 
     /// When a node's clock will show `time`, if nothing happens to it until then.

@@ -87,6 +87,7 @@ pub(super) struct Machine {
     store_damage: PendingDamage,
     /// How many of its processes have ended.
     exits: Arc<Mutex<u64>>,
+    forgets_peers: Arc<Mutex<bool>>,
 }
 
 /// What a node's next start finds in its store.
@@ -122,6 +123,11 @@ impl Machine {
     /// Damages the store of a stopped node.
     pub(super) fn damage_store(&self, damage: Vec<StoreDamage>) {
         *lock(&self.store_damage) = damage;
+    }
+
+    /// Has the node's next start name no peers.
+    pub(super) fn forget_peers(&self) {
+        *lock(&self.forgets_peers) = true;
     }
 
     pub(super) fn exits(&self) -> u64 {
@@ -163,10 +169,11 @@ impl Cluster {
         let mut nodes = Vec::new();
         for (number, &address) in (1..).zip(&addresses) {
             let stop = Arc::new(Notify::new());
-            let store_damage = PendingDamage::default();
+            let (store_damage, forgets_peers) = (PendingDamage::default(), Arc::default());
             let settings = Stream::named(&format!("settings of node {number}"));
             let plan = Plan {
                 store_damage: Arc::clone(&store_damage),
+                forgets_peers: Arc::clone(&forgets_peers),
                 small: has_small_storage(profile).then(|| SmallStorage::draw(settings.clone())),
                 settings,
                 overseer: overseer.clone(),
@@ -191,6 +198,7 @@ impl Cluster {
                 stop,
                 store_damage,
                 exits: Arc::default(),
+                forgets_peers,
             });
         }
         let states = Mutex::new(vec![State::Up; nodes.len()]);
@@ -460,6 +468,7 @@ pub(super) fn address(number: u8) -> SocketAddr {
 /// What a node is started with.
 #[derive(Clone)]
 struct Plan {
+    forgets_peers: Arc<Mutex<bool>>,
     store_damage: PendingDamage,
     small: Option<SmallStorage>,
     settings: Stream,
@@ -504,6 +513,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
     let partition_count = usize::try_from(plan.profile.shared.groups).expect("few");
     let failure_rate = plan.profile.shared.network.failure_rate();
     let is_upgraded = lock(&plan.upgraded).contains(&plan.number);
+    let peers = if std::mem::take(&mut *lock(&plan.forgets_peers)) { Vec::new() } else { plan.peers.clone() };
     let mut builder = KotobaCluster::builder(NodeId(format!("n{}", plan.number)))
         .max_feature_level(if is_upgraded { FeatureLevel::CURRENT } else { plan.profile.first_level })
         .config(ClusterConfig { partition_count, ..ClusterConfig::default() })
@@ -511,7 +521,7 @@ async fn start(plan: &Plan) -> Result<(KotobaCluster, Option<Arc<RedbStore>>), C
         .tuning(tuning(&plan.profile, plan.number, plan.small))
         .data_dir(DATA)
         .insecure()
-        .peers(plan.peers.clone());
+        .peers(peers);
     if plan.profile.regions {
         builder = builder.zone(format!("{:?}", Region::of_node(plan.number)));
     }

@@ -10,6 +10,7 @@ mod databases;
 mod dice;
 mod disk;
 mod drills;
+mod emptied;
 mod false_alarms;
 mod faults;
 mod file;

@@ -178,6 +178,15 @@ impl Stage {
             true => Some(Tenants::create(&self.cluster, &self.run).await?),
             false => None,
         };
+        if profile.databases {
+            let emptying = super::emptied::play(
+                Arc::clone(&self.cluster),
+                self.overseer.clone(),
+                dice.clone(),
+                client.clone(),
+            );
+            observer.spawn(emptying).await.expect("nobody kills the observer")?;
+        }
         if profile.swarm.has(Feature::StorageDrills)
             && super::cluster::has_small_storage(profile)
             && !is_upgraded

@@ -2,9 +2,7 @@
 
 use std::{
     env,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
@@ -12,36 +10,28 @@ use clap::Args;
 use kotoba_archive::{Catalog, Fetched, Folder, Segment};
 use kotoba_consensus::placement::{
     Register,
-    database::{DatabaseId, DatabaseOptions, LayoutId},
+    database::{DatabaseId, DatabaseOptions},
 };
 use kotoba_node::{
-    backup::{Backup, MANIFEST, Manifest, Unfinished, unwritable},
+    backup::{Backup, MANIFEST, Unfinished},
     data_dir::identity,
-    launch::default_loader,
-    reads::remote::blocking,
-    users::{Accounts, Change, Login},
+    users::Accounts,
 };
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_server::start::{self, NodeConfig, RunningNode};
-use kotoba_session::{
-    Databases,
-    history::point_in_time::{PointInTime, snapshot_of},
-};
+use kotoba_session::history::point_in_time::{PointInTime, snapshot_of};
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
-use tokio::{runtime::Handle, time::sleep};
 
 use super::{counter, location::LocationArgs};
 use crate::{
     args::{NodeArgs, OutputArgs},
+    backup::is_time,
     output,
-    progress::{Count, Progress},
-    restore,
+    progress::Progress,
+    restore::{self, scratch},
+    restored_node::{add_database, grant, start_alone},
     settings::Settings,
 };
-
-const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(crate) struct FetchArgs {
@@ -102,7 +92,6 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
     if !others.is_empty() {
         let (node, accounts) =
             (start_alone(&inner).await?, Accounts::decode(fetched.metadata.registers.get(Register::Users))?);
-        let databases = Arc::clone(&node.services.serving()?.databases);
         let loading = async {
             for (id, name, options) in others {
                 let backup = scratch(unfinished.path())?;
@@ -116,9 +105,9 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
                     download(&name, first.folder.sibling(id), as_of, None, backup.path())
                         .await
                         .map_err(advise)?;
-                let target = Arc::clone(&databases);
-                let layout = blocking(move || load(&target, name, backup.path(), &fetched.manifest)).await?;
-                grant(&databases, &accounts, id, databases.configure(layout, options).await?).await?;
+                let saved = (backup.path(), fetched.manifest);
+                let new = add_database(&node, (name, options), saved, backup.path()).await?;
+                grant(&node, &accounts, id, new).await?;
                 summaries.push(summary);
             }
             Ok(())
@@ -132,10 +121,6 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
     output::print(args.output.output, &summary, || format!("{} databases in {data_dir}", summaries.len()))?;
     restore::tell_how_to_start(&settings);
     Ok(())
-}
-
-fn scratch(parent: &Path) -> Result<TempDir, ClusterError> {
-    tempfile::tempdir_in(parent).map_err(|error| unwritable(parent, &error))
 }
 
 /// Writes a backup, and says what it has.
@@ -197,8 +182,6 @@ fn others(
             ));
         }
     }
-    let is_time =
-        |when: &str| matches!(PointInTime::parse(&Value::String(when.into()), ""), Ok(PointInTime::Time(_)));
     if !others.is_empty() && !as_of.is_none_or(is_time) {
         return Err(ClusterError::new(
             ErrorCode::Usage,
@@ -206,65 +189,4 @@ fn others(
         ));
     }
     Ok(others)
-}
-
-/// Runs the new node on a free port of loopback, where neither clients nor future members find it.
-async fn start_alone(settings: &Settings) -> Result<RunningNode, ClusterError> {
-    let config = NodeConfig {
-        listen: (Ipv4Addr::LOCALHOST, 0).into(),
-        peers: Vec::new(),
-        bolt: None,
-        without_passwords: false,
-        ..settings.clone().into_node_config()
-    };
-    let node = start::start(config, default_loader()).await?;
-    while !node.services.is_serving().await {
-        if node.has_ended() {
-            return Err(node.ended().await.err().unwrap_or(ClusterError::NoLeader));
-        }
-        sleep(POLL).await;
-    }
-    Ok(node)
-}
-
-/// It blocks.
-fn load(
-    databases: &Arc<Databases>,
-    name: String,
-    dir: &Path,
-    manifest: &Manifest,
-) -> Result<LayoutId, ClusterError> {
-    let (backup, runtime, mut progress) =
-        (Backup::check(dir, manifest, &|| ())?, Handle::current(), Count::new("versions loaded"));
-    let layout = runtime.block_on(databases.begin_load(
-        name,
-        manifest.partitions.len() as u32,
-        backup.fingerprint(),
-        backup.last_index(),
-    ))?;
-    backup.send_records(dir, &mut |records| {
-        progress.add(records.len());
-        runtime.block_on(
-            databases
-                .write_load(layout, &postcard::to_allocvec(&records).expect("plain data always encodes")),
-        )
-    })?;
-    runtime.block_on(databases.finish_load(layout, &backup.control()?.encode())).map(|()| layout)
-}
-
-/// Gives the users the roles in a new database that they had in the archived one.
-async fn grant(
-    databases: &Databases,
-    accounts: &Accounts,
-    archived: DatabaseId,
-    new: DatabaseId,
-) -> Result<(), ClusterError> {
-    let mut accounts = accounts.clone();
-    accounts.map_grants(|id| (id == archived).then_some(new));
-    for (name, account) in accounts.iter().filter(|(_, account)| !account.grants.is_empty()) {
-        let change =
-            Change::Scoped { is_granted: true, grants: account.grants.clone(), names: vec![name.to_owned()] };
-        databases.default.change_users(&Login::trusted(), change).await?;
-    }
-    Ok(())
 }

@@ -16,9 +16,9 @@ pub(crate) enum RecoverCommand {
         /// The data directories.
         #[arg(value_name = "DATA-DIR", required = true)]
         directories: Vec<PathBuf>,
-        /// The database. Each needs a plan of its own.
-        #[arg(long, value_name = "NAME", default_value = "neo4j")]
-        database: String,
+        /// The database, if the cluster has several. Each needs a plan of its own.
+        #[arg(long, value_name = "NAME")]
+        database: Option<String>,
     },
     /// Carries out a plan: writes a backup for `restore`.
     Apply {
@@ -31,6 +31,9 @@ pub(crate) enum RecoverCommand {
         /// Keep all of a transaction or nothing, and give up the latest writes for that. For directories of learners.
         #[arg(long)]
         consistent: bool,
+        /// Keep every write that is left, even if it is only a part of a transaction.
+        #[arg(long, conflicts_with = "consistent")]
+        partial: bool,
         /// The directory to write the backup to.
         #[arg(value_name = "DIRECTORY", default_value = "recovered")]
         backup: PathBuf,
@@ -66,6 +69,9 @@ pub(crate) struct RestoreArgs {
     /// With another number of `--partitions`: forgets all clients. A request that one of them repeats executes again.
     #[arg(long)]
     pub(crate) drop_sessions: bool,
+    /// Leaves out a database other than `neo4j`.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) without: Vec<String>,
     #[command(flatten)]
     pub(crate) node: NodeArgs,
     #[command(flatten)]

@@ -15,7 +15,7 @@ pub(crate) struct ConnectArgs {
     /// Nodes of the cluster; one that answers is enough [default: $KOTOBA_ENDPOINTS, else 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(crate) endpoints: Option<Vec<String>>,
-    /// The database [default: $KOTOBA_DATABASE, else neo4j].
+    /// The database [default: $KOTOBA_DATABASE, else neo4j; for backup, verify, retention and status all databases].
     #[arg(long, value_name = "NAME")]
     pub(crate) database: Option<String>,
     /// Your user name, if the cluster has users [default: $KOTOBA_USER].

@@ -31,7 +31,12 @@ use kotoba_rpc::{
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::{args::ExportArgs, connect::connect, output, progress::Count};
+use super::{
+    args::{Consistency, ExportArgs},
+    connect::connect,
+    history, output,
+    progress::Count,
+};
 
 /// As many as an answer may hold.
 const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
@@ -68,6 +73,11 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         return parquet::run(&client, directory).await.map(|()| ExitCode::SUCCESS);
     }
     let from = args.consistency.read_from();
+    let snapshot = if args.consistency.consistency == Consistency::Eventual {
+        None
+    } else {
+        history::call(&client, "CALL db.timestamp()", []).await?["timestamp"].as_u64()
+    };
     let partitions = client.partitions().await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     // Edges name their ends by keys, and an end may live in any partition: nodes first.
@@ -76,8 +86,14 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
     let mut progress = Count::new("nodes and edges read");
     for kind in [Kind::Node, Kind::Edge] {
         let mut scans = (0..partitions).map(|partition| {
-            Scan { client: client.clone(), partition: PartitionId(partition), kind, from: from.clone() }
-                .begin()
+            Scan {
+                client: client.clone(),
+                partition: PartitionId(partition),
+                kind,
+                from: from.clone(),
+                snapshot,
+            }
+            .begin()
         });
         let mut ahead: VecDeque<Pages> = scans.by_ref().take(AHEAD).collect();
         while let Some(mut pages) = ahead.pop_front() {
@@ -108,11 +124,18 @@ struct Scan {
     partition: PartitionId,
     kind: Kind,
     from: ReadFrom,
+    /// `None`: each page has whatever a replica holds then, which needs no majority.
+    snapshot: Option<u64>,
 }
 
 impl Scan {
     async fn page(&self, at: Bytes) -> Result<v1::ScanResponse, ClusterError> {
-        let mut page = self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await?;
+        let mut page = match self.snapshot {
+            Some(snapshot) => {
+                self.client.scan_snapshot(self.partition, self.kind, at, PAGE, snapshot).await?
+            }
+            None => self.client.scan_kind(self.partition, self.kind, at, PAGE, self.from.clone()).await?,
+        };
         // Only an edge's first block has its key.
         let changed = page
             .entities

@@ -31,6 +31,8 @@ const STATE_VERSION_WITH_ABSENT: u8 = 7;
 const STATE_VERSION_WITH_ANCHORS: u8 = 8;
 /// Behind it stand the directory and a state of another version. Written once a database was created.
 const STATE_VERSION_WITH_DIRECTORY: u8 = 9;
+/// Behind it stand the lineages of databases and a state with a directory. Written only where there are any.
+const STATE_VERSION_WITH_LINEAGES: u8 = 10;
 const COMMAND_VERSION: u8 = 2;
 
 /// The state of the meta group.
@@ -251,11 +253,11 @@ impl MetaGroup {
                 Some(Ok(MetaOutcome::Done))
             }
             LevelCommand::Anchor(_) if self.level < FeatureLevel::CHANGE_ROWS => None,
-            LevelCommand::Directory(_) if self.level < FeatureLevel::COMMIT_IDS => None,
+            LevelCommand::Directory(change) if self.level < change.command.level() => None,
             LevelCommand::Inherit(_) => None,
             LevelCommand::Directory(change) => {
                 let mut directory = self.directory.take().unwrap_or_default();
-                directory.apply(&mut self.state, change);
+                directory.apply(&mut self.state, change, self.level);
                 self.directory = (directory.version() > 0).then_some(directory);
                 Some(Ok(MetaOutcome::Done))
             }
@@ -314,7 +316,10 @@ impl MetaGroup {
             .then(|| codec::encode(STATE_VERSION_WITH_ANCHORS, &self.control.anchors));
         let directory =
             self.directory.as_deref().map(|directory| codec::encode(STATE_VERSION_WITH_DIRECTORY, directory));
-        [directory.unwrap_or_default(), anchors.unwrap_or_default(), bytes].concat()
+        let lineages = self.directory.as_deref().map(Directory::lineages).filter(|all| !all.is_empty());
+        let lineages = lineages.map(|lineages| codec::encode(STATE_VERSION_WITH_LINEAGES, &lineages));
+        [lineages.unwrap_or_default(), directory.unwrap_or_default(), anchors.unwrap_or_default(), bytes]
+            .concat()
     }
 
     /// The state that `bytes` stand for.
@@ -322,12 +327,21 @@ impl MetaGroup {
     /// # Errors
     /// Where they stand for none.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let extension = bytes.strip_prefix(&[STATE_VERSION_WITH_LINEAGES]);
+        let split =
+            extension.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
+        let (lineages, bytes): (Vec<_>, _) = split.unwrap_or((Vec::new(), bytes));
         let body = bytes.strip_prefix(&[STATE_VERSION_WITH_DIRECTORY]);
         let split = body.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
-        let (directory, rest) = split.unwrap_or((Directory::default(), bytes));
+        let (mut directory, rest) = split.unwrap_or((Directory::default(), bytes));
         let group = Self::decode_without_directory(rest)?;
         let is_expected = directory.version() > 0 && group.level >= FeatureLevel::COMMIT_IDS;
-        if body.is_some() != is_expected || !directory.matches(&group.state) {
+        let has_lineages = !lineages.is_empty() && group.level >= FeatureLevel::LINEAGE;
+        if body.is_some() != is_expected
+            || extension.is_some() != has_lineages
+            || !directory.restore_lineages(&lineages)
+            || !directory.matches(&group.state)
+        {
             return Err(DecodeError::Contradiction("the list of databases is invalid"));
         }
         Ok(group.with_directory(directory.into()))

@@ -69,6 +69,12 @@ impl SchemaHistory {
         }
     }
 
+    /// Whether a change may have been made at a timestamp or later.
+    pub fn has_change_from(&self, timestamp: Timestamp) -> bool {
+        self.complete_from > Some(timestamp)
+            || self.records.last().is_some_and(|last| last.timestamp >= timestamp)
+    }
+
     /// Takes a catalogue and this history back to a timestamp. Returns whether the schema of that time is known.
     pub fn rewind(&mut self, catalogue: &mut Catalogue, to: Timestamp) -> Result<bool, ClusterError> {
         let is_known = self.complete_from.map_or(*catalogue == Catalogue::default(), |from| from <= to);

@@ -119,7 +119,7 @@ impl Manifest {
         self.number.map(Timestamp)
     }
 
-    pub(super) fn registers(&self) -> Option<Registers> {
+    pub fn registers(&self) -> Option<Registers> {
         let Some(text) = &self.registers else { return Some(Registers::default()) };
         let bytes = BASE64.decode(text.as_bytes()).ok()?;
         let (bytes, sum) = bytes.split_last_chunk()?;

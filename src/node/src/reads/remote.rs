@@ -156,6 +156,7 @@ pub(super) async fn page(
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
         options: Some(context.to_wire(partition)),
         kind: kind.map_or("", Kind::name).to_owned(),
+        snapshot: 0,
     };
     let response = ask!(reads, partition, scan, request)?;
     context.note_wire(response.staleness);

@@ -60,10 +60,11 @@ impl Cursor<'_> {
             () if self.eat_words(&["ALTER", "DATABASE"]) => self.alter_database()?,
             () if self.eat_words(&["DROP", "DATABASE"]) => self.drop_database()?,
             () if self.eat_words(&["UNDROP", "DATABASE"]) => {
-                Command::Undrop { name: self.database_operand()? }
+                Command::Undrop { name: self.database_operand()?, id: self.database_id()? }
             }
             () if self.eat_words(&["PURGE", "DATABASE"]) => Command::Purge {
                 name: self.database_operand()?,
+                id: self.database_id()?,
                 if_exists: self.eat_words(&["IF", "EXISTS"]),
             },
             () if self.is_any_at(0, &["GRANT", "REVOKE"]) => return self.database_roles(),
@@ -97,7 +98,15 @@ impl Cursor<'_> {
         if self.eat_word("OPTIONS") {
             self.eat("{").then_some(()).ok_or_else(|| self.unsupported(OPTIONS))?;
             while !self.eat("}") {
-                self.database_option(&mut options)?;
+                if if_exists == IfExists::Replace && self.eat_word("discardLaterWrites") {
+                    self.eat(":");
+                    options.discards_later_writes = self.eat_word("true");
+                    if !options.discards_later_writes && !self.eat_word("false") {
+                        return Err(self.unexpected("true or false"));
+                    }
+                } else {
+                    self.database_option(&mut options)?;
+                }
                 self.eat(",");
             }
         }
@@ -195,6 +204,11 @@ impl Cursor<'_> {
         } else {
             self.dotted_name().map(Operand::Literal)
         }
+    }
+
+    fn database_id(&mut self) -> Result<Option<u64>, Error> {
+        let id = self.eat_word("ID").then(|| self.eat_count());
+        id.map(|id| id.ok_or_else(|| self.unexpected("an id of SHOW DROPPED DATABASES"))).transpose()
     }
 
     fn wait(&mut self) -> Wait {

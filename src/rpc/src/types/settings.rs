@@ -7,6 +7,7 @@ use kotoba_consensus::placement::{Register, Registers, absence};
 use kotoba_error::{ClusterError, ErrorCode};
 
 const ALLOW_CREATE_DATABASE: &str = "allow_create_database";
+const DEFAULT_RETENTION: &str = "default_retention";
 const EDITION: &str = "edition";
 const KEEP_DROPPED: &str = "keep_dropped_databases";
 const DEFER_UNIQUENESS: &str = "bolt_defer_uniqueness";
@@ -18,7 +19,7 @@ const RESTORED_FROM: &str = "restored_from";
 const ANCESTORS_MAX: usize = 16;
 
 /// The names of the settings, and their defaults.
-pub const SETTINGS: [(&str, &str); 7] = [
+pub const SETTINGS: [(&str, &str); 8] = [
     (DEFER_UNIQUENESS, "false"),
     (REBUILD_AFTER, "5m"),
     (REPLAY, "true"),
@@ -26,6 +27,7 @@ pub const SETTINGS: [(&str, &str); 7] = [
     (ALLOW_CREATE_DATABASE, "true"),
     (KEEP_DROPPED, "24h"),
     (EDITION, "community"),
+    (DEFAULT_RETENTION, "forever"),
 ];
 
 /// A node's value of a cluster setting.
@@ -98,6 +100,16 @@ impl ClusterSettings {
             {
                 return Ok(_ = self.0.insert(name.into(), value.into()));
             }
+            (DEFAULT_RETENTION, Some(value))
+                if value == "forever"
+                    || !value.contains('\n')
+                        && humantime::parse_duration(value).is_ok_and(|it| it.as_secs() > 0) =>
+            {
+                return Ok(_ = self.0.insert(name.into(), value.into()));
+            }
+            (DEFAULT_RETENTION, _) => {
+                format!("{name} is a time of at least a second, such as '30d', or 'forever'")
+            }
             (KEEP_DROPPED, _) => format!("{name} is a time, such as '24h' or '0s'"),
             (EDITION, _) => format!("{name} is 'community' or 'enterprise'"),
             (DEFER_UNIQUENESS | REPLAY | SKIP_UNCHANGED | ALLOW_CREATE_DATABASE, _) => {
@@ -139,6 +151,11 @@ impl ClusterSettings {
     /// How long a drop can be undone.
     pub fn keep_dropped(&self) -> Duration {
         humantime::parse_duration(self.get(KEEP_DROPPED)).unwrap_or(Duration::MAX)
+    }
+
+    /// How long a new database keeps its history. `None`: for ever.
+    pub fn default_retention(&self) -> Option<Duration> {
+        humantime::parse_duration(self.get(DEFAULT_RETENTION)).ok()
     }
 
     /// The edition that `dbms.components()` reports.

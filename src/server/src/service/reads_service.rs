@@ -174,7 +174,7 @@ impl Services {
     }
 
     pub(super) async fn do_scan(&self, request: v1::ScanRequest) -> Result<v1::ScanResponse, ClusterError> {
-        let wanted = self.wanted(request.options)?;
+        let wanted = self.wanted(request.options.clone())?;
         let serving = self.serving()?;
         let partition = serving.router.checked_partition(request.partition)?;
         let kind = match request.kind.as_str() {
@@ -183,6 +183,12 @@ impl Services {
                 Some(Kind::named(name).ok_or_else(|| errors::malformed("a kind is \"node\" or \"edge\""))?)
             }
         };
+        if request.snapshot > 0 {
+            let kind = kind.filter(|_| request.keys.is_empty());
+            let kind =
+                kind.ok_or_else(|| errors::malformed("a scan of a snapshot takes a kind, and no keys"))?;
+            return Box::pin(serving.scan_snapshot(partition, kind, request, wanted.context())).await;
+        }
         let limit = request.limit as usize;
         let which = match kind {
             _ if !request.keys.is_empty() => local::ScanFilter::Keys(request.keys.into_iter().insert_all()),
@@ -200,6 +206,7 @@ impl Services {
             done: page.resume.is_none(),
             resume: page.resume.unwrap_or_default(),
             staleness: wanted.staleness_to_wire(),
+            snapshot: 0,
         })
     }
 

@@ -1,10 +1,10 @@
 //! What the cluster is doing, as one node tells it.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
-    placement::{MetaState, PartitionId},
+    placement::{MetaState, PartitionId, database::LayoutId},
     raft::{GroupId, PeerId, RoleKind},
 };
 use kotoba_db_cluster_proto::v1;
@@ -47,12 +47,13 @@ impl Services {
         if request.local {
             return Ok(projection::attach(response, &vec![own]));
         }
-        let (mut nodes, waiting_for) = tokio::join!(other_nodes(serving), awaited(serving));
+        let (mut nodes, mut waiting_for) = tokio::join!(other_nodes(serving), awaited(serving));
         nodes.extend(response.nodes.drain(..).map(|node| (node, own)));
         nodes.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let reports;
         (response.nodes, reports) = nodes.into_iter().unzip();
         fill_lags(&mut response.nodes);
+        waiting_for.extend(databases_without_majority(serving, &response.nodes));
         for problem in serving.router.handle.health_problems() {
             if let Some(node) = response.nodes.iter_mut().find(|node| node.id == problem.nodes()[0].0) {
                 node.warnings.push(problem.to_warning());
@@ -132,7 +133,10 @@ impl Services {
             );
         }
         node.warnings.extend(serving.absence_warnings());
-        node.warnings.extend(database_faults(serving));
+        if let Some(faults) = database_faults(serving) {
+            node.state = "faulted".into();
+            node.warnings.push(faults);
+        }
         let archive_error = serving.databases.archive_status().and_then(|archive| archive.error);
         node.warnings.extend(archive_error.map(|error| {
             format!("the archive is falling behind: {error}; next: check the store of --archive")
@@ -174,6 +178,25 @@ fn database_faults(serving: &Serving) -> Option<String> {
     Some(format!(
         "{} replicas of other databases are out of service, {first} among them; next: `SHOW DATABASES YIELD id, name`, then `status --database NAME`",
         failed.len()
+    ))
+}
+
+/// The same for the databases that cannot elect a leader. They are not asked, because that would wake the idle ones.
+fn databases_without_majority(serving: &Serving, nodes: &[v1::NodeStatus]) -> Option<String> {
+    let (meta, directory) = serving.router.handle.shared.meta_and_directory();
+    let is_up = |peer: PeerId| {
+        nodes.iter().any(|node| node.id == node_name(&meta, peer) && node.state != "unreachable")
+    };
+    let groups = meta.map.database_groups().iter().filter(|_| serving.database_id().is_default());
+    let stuck = groups.filter(|group| {
+        2 * group.replicas.iter().filter(|place| is_up(place.peer)).count() <= group.replicas.len()
+    });
+    let ids = stuck.map(|group| directory.owner(LayoutId::of(group.group)));
+    let ids = BTreeSet::from_iter(ids.filter(|id| !id.is_default() && directory.is_open(*id)));
+    Some(format!(
+        "a majority of the replicas of {} other databases, the one with the id {} among them",
+        ids.len(),
+        ids.first()?
     ))
 }
 

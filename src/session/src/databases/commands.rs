@@ -27,9 +27,9 @@ use tokio::time::{sleep, timeout};
 use super::Databases;
 use crate::{PAUSE, TransactionManager};
 
-const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
+pub(super) const ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 /// How long a command without `WAIT` waits for its database.
-const DEFAULT_WAIT: Duration = Duration::from_secs(30);
+pub(super) const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 /// A century. A longer time in a command or a setting means as much.
 const SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
@@ -68,15 +68,15 @@ impl Databases {
                 None if if_exists => Ok(()),
                 None => Err(failure(DatabaseRef::name(&name).not_found())),
             },
-            DatabaseCommand::Undrop { name } => {
-                let id = *self.dropped(&name).last().ok_or_else(|| not_dropped(&name))?;
+            DatabaseCommand::Undrop { name, id } => {
+                let id = *self.dropped(&name, id).last().ok_or_else(|| not_dropped(&name))?;
                 self.change(&|_, _| Step::Undrop(id))
                     .await
                     .map_err(failure)?
                     .map_err(|why| refusal("undrop", &name, why))?;
                 self.wait_for(id, Wait::Default).await
             }
-            DatabaseCommand::Purge { name, if_exists } => self.purge(&name, if_exists).await,
+            DatabaseCommand::Purge { name, id, if_exists } => self.purge(&name, id, if_exists).await,
             DatabaseCommand::Roles { is_granted, roles, databases, users } => {
                 let mut grants = BTreeSet::new();
                 for (role, name) in
@@ -153,6 +153,14 @@ impl Databases {
             ),
             _ => None,
         };
+        let origin = async || match &source {
+            Some((source, _)) => source.current().branch_source(past).await.map(Some).map_err(failure),
+            None => Ok(None),
+        };
+        let has_switched = |origin: Option<(CopySource, u64)>| {
+            source.as_ref().map(|(source, _)| source.current().layout().id)
+                != origin.and_then(|(origin, _)| origin.layout())
+        };
         loop {
             match (self.holder_of(name), if_exists) {
                 (Some(id), _)
@@ -167,6 +175,20 @@ impl Databases {
                         "A branch cannot replace its source: give it another name, or use db.revert().",
                     ));
                 }
+                (Some(id), IfExists::Replace) if !id.is_default() && self.directory().is_open(id) => {
+                    let origin = origin().await?;
+                    match self.stage(id, partitions, origin, options).await? {
+                        Ok(successor) => {
+                            return self
+                                .wait_for_replacement((successor, id), name, origin.is_some(), wait)
+                                .await;
+                        }
+                        Err(DatabaseRefusal::Outdated)
+                            if !self.directory().is_open(id) || has_switched(origin) => {}
+                        Err(why) => return Err(refusal("replace", name, why)),
+                    }
+                }
+                // A copy that was never usable has nothing to lose.
                 (Some(id), IfExists::Replace) => self.drop_database(id, false, Wait::Default).await?,
                 (Some(id), IfExists::Keep) if self.directory().is_open(id) => {
                     return self.wait_for(id, wait).await;
@@ -174,12 +196,7 @@ impl Databases {
                 (Some(id), IfExists::Keep) => return self.wait_for_copy(id, wait).await,
                 (Some(_), IfExists::Fail) => return Err(refusal("create", name, DatabaseRefusal::NameTaken)),
                 (None, _) => {
-                    let origin = match &source {
-                        Some((source, _)) => {
-                            Some(source.current().branch_source(past).await.map_err(failure)?)
-                        }
-                        None => None,
-                    };
+                    let origin = origin().await?;
                     let creation = |meta: &MetaState, _: &Directory| Step::Create {
                         name: name.to_owned(),
                         layout: self.place(meta, partitions, origin),
@@ -190,10 +207,7 @@ impl Databases {
                         (Ok(()), Some(id)) => return self.wait_for(id, wait).await,
                         (Ok(()), None) => return Ok(()),
                         (Err(DatabaseRefusal::NameTaken), _) => {}
-                        // The source has switched to another layout.
-                        (Err(DatabaseRefusal::Outdated), _)
-                            if source.as_ref().map(|(source, _)| source.current().layout().id)
-                                != origin.and_then(|(origin, _)| origin.layout()) => {}
+                        (Err(DatabaseRefusal::Outdated), _) if has_switched(origin) => {}
                         (Err(why), _) => return Err(refusal("create", name, why)),
                     }
                 }
@@ -245,24 +259,12 @@ impl Databases {
     }
 
     /// Without a `WAIT` this takes as long as the copy does.
-    async fn wait_for_copy(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
-        let mut changes = self.default.router.handle.shared.directory.subscribe();
-        let copying = async {
-            changes
-                .wait_for(|directory| directory.get(id).is_none_or(|database| database.copy.is_none()))
-                .await
-                .map(drop)
-        };
-        match wait {
-            Wait::No => return Ok(()),
-            Wait::Default => _ = copying.await,
-            Wait::Seconds(seconds) => {
-                let what = format!("the copy goes on after {seconds} seconds: see SHOW DATABASES");
-                _ = timeout(Duration::from_secs(seconds.min(SECONDS_MAX)), copying)
-                    .await
-                    .map_err(|_| failure(ClusterError::new(ErrorCode::UnknownOutcome, what)))?;
-            }
+    pub(super) async fn wait_for_copy(self: &Arc<Self>, id: DatabaseId, wait: Wait) -> Result<(), Failure> {
+        if wait == Wait::No {
+            return Ok(());
         }
+        self.wait_until("the copy", wait, |directory| directory.get(id).is_none_or(|it| it.copy.is_none()))
+            .await?;
         let directory = self.directory();
         if let Some(why) =
             directory.get(id).map_or(Some("the database was dropped"), |database| database.failure.as_deref())
@@ -282,6 +284,28 @@ impl Databases {
         Ok(())
     }
 
+    /// Waits for work of the meta group's leader, for ever unless the command has a `WAIT`.
+    pub(super) async fn wait_until(
+        &self,
+        work: &str,
+        wait: Wait,
+        has_ended: impl Fn(&Directory) -> bool,
+    ) -> Result<(), Failure> {
+        let mut changes = self.default.router.handle.shared.directory.subscribe();
+        let seconds = if let Wait::Seconds(seconds) = wait { seconds.min(SECONDS_MAX) } else { SECONDS_MAX };
+        let ended = timeout(Duration::from_secs(seconds), changes.wait_for(|directory| has_ended(directory)));
+        ended.await.map(drop).map_err(|_| {
+            let what = format!("{work} goes on after {seconds} seconds: see SHOW DATABASES");
+            failure(ClusterError::new(ErrorCode::UnknownOutcome, what))
+        })
+    }
+
+    /// What `SHOW DROPPED DATABASES` says of a database that is dropped now. Only a database that is destroyed has 0.
+    pub(super) fn kept_until(&self) -> u64 {
+        let kept = self.default.settings().keep_dropped().as_secs().min(SECONDS_MAX);
+        (clock::time_of_day().as_secs() + kept).max(1)
+    }
+
     async fn drop_database(
         self: &Arc<Self>,
         id: DatabaseId,
@@ -291,29 +315,44 @@ impl Databases {
         if id.is_default() {
             return Err(unsupported("The databases neo4j and system cannot be dropped or replaced."));
         }
-        let kept = self.default.settings().keep_dropped().as_secs().min(SECONDS_MAX);
-        let kept_until = if destroys { 0 } else { clock::time_of_day().as_secs() + kept };
+        let kept_until = if destroys { 0 } else { self.kept_until() };
         // After a refusal another client has dropped it.
         _ = self.change(&|_, _| Step::Drop { id, kept_until }).await.map_err(failure)?;
         self.wait_for(id, wait).await
     }
 
-    async fn purge(&self, name: &str, if_exists: bool) -> Result<(), Failure> {
-        let dropped = self.dropped(name);
-        if dropped.is_empty() && !if_exists {
-            return Err(not_dropped(name));
+    /// Deletes one dropped database, or cancels the replacement whose successor has that id.
+    async fn purge(self: &Arc<Self>, name: &str, id: Option<u64>, if_exists: bool) -> Result<(), Failure> {
+        let successor = self.holder_of(name).and_then(|holder| self.directory().successor(holder));
+        if let Some((successor, _)) = successor.filter(|(successor, _)| id == Some(successor.0.into())) {
+            let abandon = Step::Abandon(successor, "PURGE DATABASE has cancelled that".into());
+            return self
+                .change(&|_, _| abandon.clone())
+                .await
+                .map_err(failure)?
+                .map_err(|why| refusal("purge", name, why));
         }
-        for id in dropped {
-            let purge = |_: &MetaState, now: &Directory| {
-                Step::Purge(id, now.get(id).map(|found| found.epoch).unwrap_or_default())
-            };
-            if let Err(why) = self.change(&purge).await.map_err(failure)?
-                && !self.directory().is_purged(id)
-            {
-                return Err(refusal("purge", name, why));
+        let id = match self.dropped(name, id)[..] {
+            [] => return if if_exists { Ok(()) } else { Err(not_dropped(name)) },
+            [only] => only,
+            ref several => {
+                let (count, ids) =
+                    (several.len(), Vec::from_iter(several.iter().take(20).map(ToString::to_string)));
+                let message = format!(
+                    "{count} dropped databases are named '{name}': choose among the ids {} with PURGE DATABASE `{name}` ID n.",
+                    ids.join(", ")
+                );
+                return Err(Failure { code: ARGUMENT, message });
             }
+        };
+        self.pass_on_roles(id).await.map_err(failure)?;
+        let purge = |_: &MetaState, now: &Directory| {
+            Step::Purge(id, now.get(id).map(|it| it.epoch).unwrap_or_default())
+        };
+        match self.change(&purge).await.map_err(failure)? {
+            Err(why) if !self.directory().is_purged(id) => Err(refusal("purge", name, why)),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Drives a database's job. Whatever is left of it, the meta group's leader resumes.
@@ -343,10 +382,12 @@ impl Databases {
     }
 
     /// The dropped and stopping databases of a name, in the order of their creation.
-    fn dropped(&self, name: &str) -> Vec<DatabaseId> {
+    fn dropped(&self, name: &str, only: Option<u64>) -> Vec<DatabaseId> {
         let directory = self.directory();
-        let dropped = directory.iter().filter(|(_, database)| {
-            database.kept_until.is_some() && database.name.eq_ignore_ascii_case(name)
+        let dropped = directory.iter().filter(|(id, database)| {
+            database.kept_until.is_some()
+                && database.name.eq_ignore_ascii_case(name)
+                && only.is_none_or(|only| only == u64::from(id.0))
         });
         dropped.map(|(id, _)| id).collect()
     }
@@ -357,7 +398,7 @@ pub(super) fn partition_count(verb: &str, name: &str, count: u64) -> Result<u32,
     count.ok_or_else(|| refusal(verb, name, DatabaseRefusal::PartitionCount))
 }
 
-fn configured(before: DatabaseOptions, options: Options) -> DatabaseOptions {
+pub(super) fn configured(before: DatabaseOptions, options: Options) -> DatabaseOptions {
     DatabaseOptions {
         quota_bytes: options
             .quota_mib
@@ -384,6 +425,6 @@ fn not_dropped(name: &str) -> Failure {
     }
 }
 
-fn unsupported(message: &str) -> Failure {
+pub(super) fn unsupported(message: &str) -> Failure {
     Failure { code: Error::UNSUPPORTED_ADMINISTRATION, message: message.into() }
 }

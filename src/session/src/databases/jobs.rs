@@ -2,17 +2,18 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{
-        LevelCommand, MetaState,
+        LevelCommand, MetaState, Register,
         database::{
             ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseRefusal, Directory,
-            DirectoryChange, JobStep, NewLayout, SealEpoch,
+            DirectoryChange, JobStep, NewLayout, Now, SealEpoch,
         },
     },
     raft::GroupId,
 };
-use kotoba_graph::seal::Seal;
+use kotoba_graph::{history::Retention, seal::Seal};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::clock;
 use kotoba_txn::Timestamp;
@@ -86,7 +87,7 @@ impl Databases {
         NewLayout { voters: shared.plan(meta, &shared.absent()).place_database(partitions, is_fit), source }
     }
 
-    /// Runs a database's job as far as it can go now. Only the meta group's leader runs that of a copy.
+    /// Runs a database's job as far as it can go now. Only the meta group's leader runs that of a copy or a replacement.
     pub(super) async fn finish(
         self: &Arc<Self>,
         id: DatabaseId,
@@ -100,18 +101,34 @@ impl Databases {
                         self.directory().get(id).and_then(|database| database.inheritance.clone());
                     if epoch.is_sealed() {
                         manager.seal(epoch, Timestamp::ZERO).await?;
+                        Box::pin(self.pass_on_roles(id)).await?;
                     } else {
+                        if epoch == SealEpoch::default() {
+                            Box::pin(manager.take_default_retention()).await?;
+                        }
                         manager.unseal(epoch, inheritance).await?;
                     }
                     self.propose(DatabaseCommand::Finish(id, epoch)).await?;
                 }
-                JobStep::Copy(_) | JobStep::Restart(_) | JobStep::Propose(DatabaseCommand::Resume(..))
+                JobStep::Copy(_)
+                | JobStep::Restart(_)
+                | JobStep::Replace(_)
+                | JobStep::Await(_)
+                | JobStep::Propose(DatabaseCommand::Resume(..))
                     if !takes_copies || !self.default.router.routing.leads(GroupId::META) =>
                 {
                     break;
                 }
                 JobStep::Copy(job) => Box::pin(self.copy(job)).await?,
                 JobStep::Restart(job) => Box::pin(self.restart(&job)).await?,
+                JobStep::Replace(replacement) => Box::pin(self.replace(id, replacement)).await?,
+                JobStep::Await(other) => Box::pin(self.finish(other, true)).await?,
+                JobStep::Schedule(epoch) => {
+                    let period =
+                        self.default.settings().keep_dropped().as_micros().try_into().unwrap_or(u64::MAX);
+                    let expires = self.refresh_uptime().await?.saturating_add(period);
+                    self.propose(DatabaseCommand::Expire(id, epoch, expires)).await?;
+                }
                 JobStep::Propose(command) => _ = self.propose(command).await?,
             }
         }
@@ -119,13 +136,37 @@ impl Databases {
     }
 
     pub(super) fn next_step(&self, id: DatabaseId) -> Option<JobStep> {
-        self.directory().next_step(id, clock::time_of_day().as_secs())
+        self.directory().next_step(id, self.now())
+    }
+
+    pub(super) fn now(&self) -> Now {
+        let has_lineage = self.default.router.handle.shared.level() >= FeatureLevel::LINEAGE;
+        Now {
+            unix: clock::time_of_day().as_secs(),
+            uptime: has_lineage.then(|| self.default.database().known().0),
+        }
+    }
+
+    /// Brings [`Now::uptime`] up to date, and has the meta group record it.
+    pub(super) async fn refresh_uptime(&self) -> Result<u64, ClusterError> {
+        let now = self.default.timestamps.allocate_timestamp(self.default.router.deadline()).await?;
+        self.default.database().learn_timestamp(now);
+        Ok(now.0)
     }
 }
 
 impl TransactionManager {
     pub(super) async fn seal(&self, epoch: SealEpoch, timestamp: Timestamp) -> Result<(), ClusterError> {
         self.propose_everywhere(Seal { epoch, timestamp }.entry()).await
+    }
+
+    /// Gives a new database the cluster's `default_retention`, unless it has a policy already.
+    async fn take_default_retention(self: &Arc<Self>) -> Result<(), ClusterError> {
+        let Some(period) = self.settings().default_retention() else { return Ok(()) };
+        let mut retention = Retention::default();
+        retention.period = Some(period.as_micros().try_into().unwrap_or(u64::MAX));
+        let set = |stored: &[u8]| Ok(stored.is_empty().then(|| retention.encode()));
+        self.home().registers.change_register(Register::Retention, set).await.map(drop)
     }
 
     /// Opens the partitions above every timestamp that was issued for their sources.

@@ -37,7 +37,14 @@ impl Databases {
                 name: directory.name(id).to_owned(),
                 id: Some(id.0),
                 status: status_text(database),
-                message: status_message(database, &count),
+                message: match directory.successor(id).and_then(|(id, _)| Some((id, directory.get(id)?))) {
+                    Some((id, successor)) => {
+                        format!("database {id} is about to replace it; {}", status_message(successor, &count))
+                            .trim_end_matches("; ")
+                            .to_owned()
+                    }
+                    None => status_message(database, &count),
+                },
                 quota_mib: database.options.quota_bytes.map(|bytes| bytes >> 20),
                 branch_of: database
                     .parent
@@ -55,7 +62,8 @@ impl Databases {
                 }),
             }
         };
-        let mut all = Vec::from_iter(directory.all().filter(|(id, _)| self.is_visible(*id, login)).map(info));
+        let named = directory.all().filter(|(_, database)| database.lineage.replacement.is_none());
+        let mut all = Vec::from_iter(named.filter(|(id, _)| self.is_visible(*id, login)).map(info));
         all[1..].sort_by(|first, second| first.name.cmp(&second.name));
         // Programs that were written for one database may expect one row.
         let has_several =
@@ -66,15 +74,6 @@ impl Databases {
             ..DatabaseInfo::default()
         }));
         all
-    }
-
-    /// The branches of a database that a user may see, dropped ones included.
-    pub(crate) fn branches_of(&self, id: DatabaseId, login: &Login) -> Vec<String> {
-        self.directory()
-            .branches(id)
-            .filter(|(id, _)| self.is_visible(*id, login))
-            .map(|(_, branch)| branch.name.clone())
-            .collect()
     }
 
     /// The roles of a user, or of the login's. Only an admin sees another's.

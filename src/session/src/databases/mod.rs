@@ -6,6 +6,7 @@
 //! | `listing` | `SHOW DATABASES` and `SHOW USER PRIVILEGES` |
 //! | `layouts` | moves clients to the current layout |
 //! | `copy` | drives branches and repartitioning |
+//! | `replacement` | drives `CREATE OR REPLACE DATABASE` |
 //! | `load` | takes a backup from a client |
 //! | `pages` | the reads and log entries of copies |
 //! | `quota` | measures databases |
@@ -20,6 +21,7 @@ mod listing;
 mod load;
 mod pages;
 mod quota;
+mod replacement;
 mod supervisor;
 
 use std::{
@@ -189,6 +191,9 @@ impl Databases {
             {
                 return Err(error);
             }
+            if let DatabaseRef::Name(name) = named {
+                Box::pin(self.await_successor(name)).await?;
+            }
             self.find(named, login).ok_or_else(|| named.not_found())
         })
     }
@@ -225,7 +230,7 @@ impl Databases {
         id.is_default() || mutant!(M458) || self.resources.users.allows_in(id, login, Some(Role::Reader))
     }
 
-    fn directory(&self) -> Arc<Directory> {
+    pub(crate) fn directory(&self) -> Arc<Directory> {
         self.default.router.handle.shared.directory()
     }
 

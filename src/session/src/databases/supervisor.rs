@@ -10,8 +10,11 @@ use kotoba_consensus::{
     placement::database::{DatabaseId, Directory},
     raft::GroupId,
 };
-use kotoba_runtime::clock;
-use tokio::{sync::watch, task::JoinHandle, time::sleep};
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 use super::Databases;
 use crate::{history::retention::unless_stopped, supervision::activity::Abort};
@@ -21,6 +24,8 @@ const TICK: Duration = Duration::from_secs(2);
 const IDLE_TICKS: u32 = 15;
 /// How often one with a retention period wakes to collect its history.
 const RETENTION_TICKS: u32 = 1800;
+/// How often the cluster's uptime is recorded while a dropped database waits. A restart prolongs the wait by at most this.
+const UPTIME_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(databases: Weak<Databases>, mut directory: watch::Receiver<Arc<Directory>>) {
     if directory.wait_for(|directory| directory.version() > 0).await.is_ok() {
@@ -38,9 +43,16 @@ async fn follow(databases: &Weak<Databases>, mut changes: watch::Receiver<Arc<Di
 }
 
 async fn run_timers(databases: &Weak<Databases>) -> Option<()> {
+    let mut refreshed = Instant::now();
     for tick in 1.. {
         sleep(TICK).await;
         let databases = databases.upgrade()?;
+        if databases.time_to_next_purge().is_some_and(|left| refreshed.elapsed() >= left.min(UPTIME_INTERVAL))
+        {
+            refreshed = Instant::now();
+            // After a failure the databases are kept longer.
+            _ = unless_stopped(&databases.default, databases.refresh_uptime()).await?;
+        }
         databases.resume_jobs(true);
         if tick % bound!(IDLE_TICKS) == 0 {
             databases.hibernate(tick % RETENTION_TICKS == 0);
@@ -70,9 +82,16 @@ impl Databases {
         }
     }
 
-    /// The meta group's leader takes up a copy at once, and any other job when it sees that at two ticks in a row.
+    /// As of the last known uptime. `None` unless this node leads the meta group.
+    fn time_to_next_purge(&self) -> Option<Duration> {
+        let uptime = self.now().uptime.filter(|_| self.default.router.routing.leads(GroupId::META))?;
+        let first = self.directory().iter().filter_map(|(_, database)| database.lineage.expires).min()?;
+        Some(Duration::from_micros(first.saturating_sub(uptime)))
+    }
+
+    /// The meta group's leader takes up a copy or a replacement at once, and any other job when it sees that at two ticks in a row.
     fn resume_jobs(self: &Arc<Self>, is_tick: bool) {
-        let (directory, now) = (self.directory(), clock::time_of_day().as_secs());
+        let (directory, now) = (self.directory(), self.now());
         let mut jobs = self.jobs.lock().expect("no holder of this lock panics");
         jobs.retain(|id, task| {
             task.as_ref().is_some_and(|task| !task.is_finished()) || directory.next_step(*id, now).is_some()
@@ -82,6 +101,7 @@ impl Databases {
         }
         for (id, database) in directory.all().filter(|(id, _)| directory.next_step(*id, now).is_some()) {
             let is_due = database.copy.is_some()
+                || database.lineage.replacement.is_some()
                 || is_tick && (jobs.contains_key(&id) || !database.retired.is_empty());
             if !is_due {
                 jobs.extend(is_tick.then_some((id, None)));

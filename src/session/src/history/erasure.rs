@@ -31,6 +31,7 @@ use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::Instant;
 
 use super::{
+    derived::Reach,
     feed::{element_id, text},
     refusal,
 };
@@ -59,8 +60,21 @@ pub(super) enum Target {
     Key(Arc<str>),
 }
 
+impl Target {
+    pub(super) fn identity(&self) -> Option<Identity> {
+        if let Self::Identity(identity) = self { Some(*identity) } else { None }
+    }
+
+    fn name(&self) -> Value {
+        match self {
+            Self::Identity(identity) => element_id(*identity),
+            Self::Key(key) => text(key),
+        }
+    }
+}
+
 /// The arguments of a call.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Request {
     pub(super) targets: BTreeSet<Target>,
     pub(super) keeps_current: bool,
@@ -68,21 +82,20 @@ pub(super) struct Request {
 
 /// What a call has found.
 #[derive(Debug, Default)]
-struct Survey {
-    entities: BTreeSet<Identity>,
+pub(super) struct Survey {
+    pub(super) entities: BTreeSet<Identity>,
     nodes: usize,
     edges: usize,
-    unknown: Vec<Value>,
-    /// The unknown ones that were named by their identities.
-    collected: Vec<Identity>,
+    /// The database has never had these, or has collected them.
+    pub(super) unknown: BTreeSet<Target>,
 }
 
 /// The calls of a statement.
 #[derive(Debug)]
 pub(crate) struct Erasure {
     stage: Stage,
-    calls: BTreeMap<Request, Survey>,
-    wait: Duration,
+    pub(super) calls: BTreeMap<Request, Survey>,
+    pub(super) wait: Duration,
     memory: Reservation,
 }
 
@@ -90,12 +103,11 @@ pub(crate) struct Erasure {
 enum Stage {
     Rehearsal,
     Due,
-    /// With the nodes whose files may still have the data.
-    Done(Vec<String>),
+    Done(Reach),
 }
 
 impl Erasure {
-    fn new(memory: Reservation) -> Self {
+    pub(super) fn new(memory: Reservation) -> Self {
         Self { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory }
     }
 
@@ -159,7 +171,7 @@ impl TransactionManager {
     }
 
     /// Erases all that a statement has asked for, and has the nodes rewrite their files.
-    async fn erase(
+    pub(super) async fn erase(
         self: &Arc<Self>,
         activity: &Arc<Activity>,
         erasure: &Erasure,
@@ -183,8 +195,8 @@ impl TransactionManager {
             return Ok(());
         }
         // The archive may still have those too.
-        let collected = erasure.calls.values().flat_map(|survey| &survey.collected);
-        for entities in Vec::from_iter(collected.copied()).chunks(bound!(NAMED_MAX)) {
+        let unknown = erasure.calls.values().flat_map(|survey| &survey.unknown);
+        for entities in Vec::from_iter(unknown.filter_map(Target::identity)).chunks(bound!(NAMED_MAX)) {
             self.with_erasure_logged(entities.to_vec(), Box::pin(async { Ok(()) })).await?;
         }
         // The timestamp is issued after the entries were applied.
@@ -339,10 +351,8 @@ impl Transaction {
                 return Err(refusal("the arguments of db.erase have changed while its statement ran"));
             }
         };
-        let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
-        let mut row =
-            vec![count(survey.nodes), count(survey.edges), Value::List(Arc::new(survey.unknown.clone()))];
-        if survey.unknown.len() > survey.collected.len() && manager.has_erasure_log() {
+        let ([nodes, edges], mut unknown) = ([survey.nodes, survey.edges], survey.unknown.clone());
+        if unknown.iter().any(|target| target.identity().is_none()) && manager.has_erasure_log() {
             let description = "If its node was deleted and has expired, the archive may still have it: erase it by its element id.";
             self.warn("History.Archived", "A key is unknown.", description.to_owned());
         }
@@ -350,37 +360,41 @@ impl Transaction {
         erasure.wait = erasure.wait.max(wait);
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             manager.erase(&self.activity, &erasure).await?;
-            erasure.stage = Stage::Done(manager.home().await_scrubbed(erasure.wait).await?);
-            let caught_up =
-                tokio::time::timeout(manager.router.deadline / 4, manager.databases()?.catch_up_if_used())
-                    .await;
-            if !matches!(caught_up, Ok(Ok(()))) {
-                let description = "This node may not know the newest branches. SHOW DATABASES YIELD name, branchOf lists them.";
-                self.warn("History.Branched", "The database may have branches.", description.to_owned());
+            let reach = Box::pin(manager.erase_derived(&erasure)).await?;
+            if !reach.held_by.is_empty() {
+                let description = format!(
+                    "An erasure does not reach a branch's source or siblings, nor a copy that is still being made. Erase it in: {}.",
+                    reach.held_by.join(", ")
+                );
+                self.warn("History.StillHeld", "Related databases still have an entity.", description);
             }
+            erasure.stage = Stage::Done(reach);
         }
-        let pending = if let Stage::Done(pending) = &erasure.stage { &pending[..] } else { &[] };
-        row.push(Value::List(Arc::new(pending.iter().map(|node| text(node)).collect())));
-        let branches = manager.databases()?.branches_of(manager.database().id, &self.activity.client.login);
-        if !branches.is_empty() {
-            let description = format!(
-                "These branches have their own copies, so erase it there too: {}.",
-                branches.join(", ")
-            );
-            self.warn("History.Branched", "The database has branches.", description);
-        }
+        let nothing = Reach::default();
+        let reach = if let Stage::Done(reach) = &erasure.stage { reach } else { &nothing };
+        unknown.retain(|target| !reach.found.contains(target));
+        let count = |count: usize| Value::Integer(i64::try_from(count).unwrap_or(i64::MAX));
+        let list = |names: &[String]| Value::List(Arc::new(names.iter().map(|name| text(name)).collect()));
+        let row = vec![
+            count(nodes),
+            count(edges),
+            Value::List(Arc::new(unknown.iter().map(Target::name).collect())),
+            list(&reach.pending),
+            list(&reach.erased_in),
+            list(&reach.held_by),
+        ];
         self.effects().erasure = Some(erasure);
         Ok(row)
     }
 
-    async fn survey(&mut self, request: &Request) -> Result<Survey, ClusterError> {
+    pub(super) async fn survey(&mut self, request: &Request) -> Result<Survey, ClusterError> {
         let (mut survey, mut named, mut edges) = (Survey::default(), BTreeSet::new(), BTreeSet::new());
         for target in &request.targets {
             match target {
                 Target::Identity(identity) => _ = named.insert(*identity),
                 Target::Key(key) => match self.node_with_key(key).await? {
                     Some(identity) => _ = named.insert(identity),
-                    None => survey.unknown.push(text(key)),
+                    None => _ = survey.unknown.insert(target.clone()),
                 },
             }
         }
@@ -393,8 +407,7 @@ impl Transaction {
             survey.nodes += nodes.len();
         }
         survey.edges = edges.len();
-        survey.collected.extend(named.difference(&survey.entities));
-        survey.unknown.extend(survey.collected.iter().copied().map(element_id));
+        survey.unknown.extend(named.difference(&survey.entities).copied().map(Target::Identity));
         Ok(survey)
     }
 
@@ -415,7 +428,7 @@ impl Transaction {
     }
 
     /// The nodes and the edges with these identities, deleted or not.
-    async fn stored_entities(
+    pub(super) async fn stored_entities(
         &mut self,
         entities: &[Identity],
     ) -> Result<(Vec<Found>, Vec<Found>), ClusterError> {

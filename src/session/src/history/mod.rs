@@ -11,8 +11,10 @@
 //! | `retention` | changes the policy, raises the horizon, and proposes collection |
 //! | `purge` | removes the tombstones of deleted nodes |
 //! | `erasure` | erases entities in all partitions |
+//! | `derived` | repeats an erasure in branches and predecessors |
 //! | `scrubbing` | waits until the nodes have rewritten their files |
 
+mod derived;
 pub(super) mod erasure;
 pub mod feed;
 mod net_changes;

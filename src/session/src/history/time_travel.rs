@@ -2,12 +2,22 @@
 
 use std::sync::Arc;
 
-use kotoba_isolation::{Locality, ReadSnapshot};
+use futures_util::future::BoxFuture;
+use kotoba_base::limits::ANSWER_ENTITIES_MAX;
+use kotoba_consensus::placement::PartitionId;
+use kotoba_graph::{
+    Kind,
+    history::FeedPosition,
+    mvcc::{Filter, Found, ReadOp},
+};
+use kotoba_isolation::{Locality, ReadSnapshot, reader::PartitionRead};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 
 use super::point_in_time::PointInTime;
 use crate::{Transaction, TransactionManager, supervision::activity::Activity};
+
+type ScannedPage = (Vec<Found>, Option<Vec<u8>>);
 
 impl TransactionManager {
     /// Begins a read-only transaction at a past point in time.
@@ -31,6 +41,37 @@ impl TransactionManager {
             return Ok(self.reader(activity, snapshot.historical()));
         }
         Ok(self.reader_at(activity, self.snapshot_at(point).await?))
+    }
+
+    /// A page of a partition's live nodes or edges in a snapshot, and where the next one begins.
+    pub fn scan_at(
+        self: &Arc<Self>,
+        snapshot: Timestamp,
+        partition: PartitionId,
+        kind: Kind,
+        after: Option<Vec<u8>>,
+        limit: u32,
+    ) -> BoxFuture<'_, Result<ScannedPage, ClusterError>> {
+        Box::pin(async move {
+            let point = PointInTime::Position(FeedPosition::at(snapshot));
+            let mut reader = self.begin_past(&self.internal_activity(), point).await?;
+            let question = match kind {
+                Kind::Node => ReadOp::NodesLike(vec![Filter::default()]),
+                Kind::Edge => ReadOp::EdgesLike(Vec::new()),
+            };
+            let limit = limit.clamp(1, ANSWER_ENTITIES_MAX as u32);
+            let read = PartitionRead { after, limit, ..PartitionRead::new(partition, question) };
+            let mut page = reader.core.ask(vec![read]).await?.pop().unwrap_or_default();
+            let resume = page.resume.take();
+            Ok((
+                if kind == Kind::Node {
+                    page.found
+                } else {
+                    reader.core.with_living_targets(vec![page]).await?
+                },
+                resume,
+            ))
+        })
     }
 
     /// A read-only transaction at a timestamp that was issued, or is below one.

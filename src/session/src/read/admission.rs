@@ -8,7 +8,10 @@ use kotoba_consensus::{
     placement::PartitionId,
     raft::{GroupMap, Index},
 };
-use kotoba_isolation::{projection::RoundAdmission, reader::Replicas};
+use kotoba_isolation::{
+    projection::RoundAdmission,
+    reader::{ReadOptions, Replicas},
+};
 use kotoba_node::handle::{Admission, fence::FenceCommand};
 use kotoba_txn::{LeaderWindow, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -121,7 +124,14 @@ impl ReadService {
             }
             None => false,
         };
-        let indexes = self.admit(&partitions, timestamp, window, Replicas::Leader).await;
+        let options = ReadOptions {
+            timestamp,
+            wants_blocks: false,
+            window,
+            replicas: Replicas::Leader,
+            reads_dropped: false,
+        };
+        let indexes = self.admit(&partitions, options).await;
         // A fence here would not hold back the writes to the next layout.
         let is_fenced =
             is_fenced && partitions.iter().all(|(partition, _)| !handle.is_sealed(partition.group(), None));

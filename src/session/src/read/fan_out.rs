@@ -39,7 +39,7 @@ pub(crate) enum FanOutAnswer {
 impl FanOut {
     /// `None` unless the reads differ only in their partitions, and are small.
     pub(super) fn of(reads: &[AdmittedRead], options: ReadOptions) -> Option<Self> {
-        let first = reads.first().filter(|first| is_selective(first))?;
+        let first = reads.first().filter(|first| is_selective(first) && !options.reads_dropped)?;
         let is_alike = |AdmittedRead { ask, ignored, .. }: &AdmittedRead| {
             Arc::ptr_eq(&ask.question, &first.ask.question)
                 && (&ask.after, &ask.until, ask.limit, ignored)
@@ -98,7 +98,8 @@ impl ReadService {
             Ok(AdmittedRead { ask: PartitionRead { limit, ..ask }, admitted, ignored: ignored.clone() })
         };
         let reads = partitions.into_iter().map(read).collect::<Result<_, ClusterError>>()?;
-        let options = ReadOptions { timestamp, wants_blocks, window, replicas: Replicas::Leader };
+        let options =
+            ReadOptions { timestamp, wants_blocks, window, replicas: Replicas::Leader, reads_dropped: false };
         let answer = |answer: Answer| match answer {
             Ok((admitted, response)) if response == ReadResponse::default() => {
                 Ok(FanOutAnswer::Empty(admitted))

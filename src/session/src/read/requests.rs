@@ -20,11 +20,17 @@ pub(crate) struct NodeTransport<'a> {
     manager: &'a TransactionManager,
     memory: ResponseMemory,
     began: Instant,
+    reads_dropped: bool,
 }
 
 impl<'a> NodeTransport<'a> {
     pub(crate) fn new(manager: &'a TransactionManager, supervisor: &dyn Supervisor) -> Self {
-        Self { manager, memory: ResponseMemory::new(supervisor), began: Instant::now() }
+        Self {
+            manager,
+            memory: ResponseMemory::new(supervisor),
+            began: Instant::now(),
+            reads_dropped: supervisor.reads_dropped(),
+        }
     }
 }
 
@@ -46,6 +52,7 @@ impl Transport for NodeTransport<'_> {
     }
 
     async fn serve(&self, reads: Vec<AdmittedRead>, options: ReadOptions, failures: u32) -> Vec<Answer> {
+        let options = ReadOptions { reads_dropped: self.reads_dropped, ..options };
         self.manager.reads.read_all(reads, options, &self.memory, failures).await
     }
 
@@ -91,6 +98,7 @@ impl ReadService {
             wants_blocks: true,
             window: None,
             replicas: Replicas::Leader,
+            reads_dropped: false,
         };
         let memory = self.response_memory(usize::MAX);
         let began = Instant::now();

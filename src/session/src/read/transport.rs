@@ -331,9 +331,7 @@ impl ReadService {
     pub(crate) async fn admit(
         &self,
         partitions: &[(PartitionId, Index)],
-        timestamp: Timestamp,
-        window: Option<LeaderWindow>,
-        replicas: Replicas,
+        ReadOptions { timestamp, window, replicas, reads_dropped, .. }: ReadOptions,
     ) -> Vec<Result<Index, ClusterError>> {
         let (handle, until) = (&self.router.handle, Instant::now() + ADMISSION);
         let new = partitions.iter().filter(|(_, admitted)| *admitted == Index::ZERO);
@@ -384,6 +382,8 @@ impl ReadService {
             indexes.push(match index {
                 Some(Ok(_))
                     if handle.is_sealed(partition.group(), Some(timestamp))
+                        // Only the seal of a drop refuses the earliest snapshot.
+                        && !(reads_dropped && handle.is_sealed(partition.group(), Some(Timestamp::ZERO)))
                         && handle.hint(partition.group()).is_some() =>
                 {
                     Err(ClusterError::new(
@@ -414,10 +414,7 @@ impl ReadService {
         let reads = &self.router.reads;
         let partitions: Vec<_> = visits.iter().map(|visit| (visit.ask.partition, visit.admitted)).collect();
         let (mut answers, mut open) = (Vec::with_capacity(visits.len()), Vec::new());
-        for (visit, admitted) in visits
-            .into_iter()
-            .zip(self.admit(&partitions, reading.timestamp, reading.window, reading.replicas).await)
-        {
+        for (visit, admitted) in visits.into_iter().zip(self.admit(&partitions, reading).await) {
             answers.push(admitted.and_then(|admitted| {
                 if reads.finds_nothing(visit.ask.partition, &visit.ask.question, reading.timestamp) {
                     return Ok((admitted, ReadResponse::default()));
@@ -507,8 +504,11 @@ impl ReadService {
         let (mut looked, mut visits) = (Vec::with_capacity(visits.len()), visits.into_iter());
         let mut codec = Codec::default();
         while visits.len() > 0 {
-            let mut request =
-                v1::LookRequest { without_blocks: !reading.wants_blocks, ..v1::LookRequest::default() };
+            let mut request = v1::LookRequest {
+                without_blocks: !reading.wants_blocks,
+                reads_dropped: reading.reads_dropped,
+                ..v1::LookRequest::default()
+            };
             let (mut bytes, mut size) = (0, ResponseSize::Small);
             while bytes < GRPC_MESSAGE_BYTES_MAX / 4
                 && let Some(visit) = visits.next()
@@ -598,6 +598,7 @@ impl ReadService {
             wants_blocks: !request.without_blocks,
             window,
             replicas: Replicas::Leader,
+            reads_dropped: request.reads_dropped,
         };
         let answers = self.read_here(visits, reading, memory).await;
         let found = answers.iter().flatten().flat_map(|(_, looked)| &looked.found);

@@ -461,6 +461,10 @@ impl Monitor for Activity {
 }
 
 impl Supervisor for Activity {
+    fn reads_dropped(&self) -> bool {
+        self.is_erasing.load(Relaxed)
+    }
+
     fn pool(&self) -> &Pool {
         &self.pool
     }

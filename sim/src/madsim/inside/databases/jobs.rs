@@ -41,14 +41,18 @@ pub(super) async fn list(client: &Client) -> Result<Option<Vec<Listed>>, Failure
             panic!("{row:?} is no database")
         };
         if message.contains("cancelled")
-            && !["disk", "ALTER DATABASE", "dropped", "purged", "repeatedly"]
+            && !["disk", "ALTER DATABASE", "dropped", "purged", "repeatedly", "discardLaterWrites"]
                 .iter()
                 .any(|reason| message.contains(reason))
         {
             return Err(Violation::new(Check::Liveness, format!("database {id}: {message}")).into());
         }
         let partitions = if let Value::Integer(count) = partitions { Some(*count) } else { None };
-        Ok(Listed { id: *id, partitions, has_job: !is_idle || message.contains("copying") })
+        Ok(Listed {
+            id: *id,
+            partitions,
+            has_job: !is_idle || ["copying", "about to replace"].iter().any(|job| message.contains(job)),
+        })
     };
     query(client, listing).await.map(|rows| rows.into_iter().map(parse).collect()).transpose()
 }

@@ -1,4 +1,4 @@
-//! Tenants create, use, branch, repartition, drop, undrop and purge databases, each step at any node.
+//! Tenants create, use, branch, replace, repartition, drop, undrop and purge databases, each step at any node, and set wall clocks wrong.
 //!
 //! A tenant is sequential and owns its names, so it knows what each statement must return. A command with an unknown outcome may still
 //! take effect at any time, so the tenant then gives that name up. In the end no job is unfinished, every known database has exactly
@@ -20,13 +20,15 @@ use kotoba_db_cluster::{
     query::{Map, Value},
 };
 use madsim::{
+    plugin::simulator,
     runtime::NodeHandle,
     task::JoinHandle,
     time::{TimeHandle, sleep, timeout},
 };
 
 use super::super::{
-    clients, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions, scenario::Run, verdict,
+    clients, clock::Clocks, cluster::Cluster, dice::Dice, overseer::Overseer, profile::Conditions,
+    scenario::Run, verdict,
 };
 use super::jobs;
 use crate::{
@@ -44,9 +46,15 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for anything that must happen.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Wall clocks are wrong by more than a dropped database is kept, for longer than its job takes to notice.
+const CLOCK_ERROR: Duration = Duration::from_hours(48);
+const CLOCK_ERROR_LASTS: Duration = Duration::from_secs(5);
+
 /// The writes of one database, by their serials.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Contents {
+    /// Orders a name's databases as their ids do.
+    created: i64,
     present: BTreeSet<i64>,
     /// Their erasure has an unknown outcome.
     fading: BTreeSet<i64>,
@@ -64,6 +72,8 @@ struct Tenant {
     /// The database that has the name, and those that had it, in the order of their creation.
     current: Option<Contents>,
     dropped: Vec<Contents>,
+    /// The ids that it has purged.
+    purged: Vec<i64>,
     /// Writes with an unknown outcome. They may arrive in any later database of the name.
     doubtful: BTreeSet<i64>,
 }
@@ -103,6 +113,7 @@ impl Tenants {
                     serial: i64::from(number) * 1000,
                     current: None,
                     dropped: Vec::new(),
+                    purged: Vec::new(),
                     doubtful: BTreeSet::new(),
                 };
                 tenant.check_names().await?;
@@ -149,12 +160,14 @@ impl Tenant {
     async fn run(mut self, is_stopping: Arc<AtomicBool>) -> Result<Self, Failure> {
         for _ in (0..STEPS.end).take_while(|step| *step < STEPS.start || !is_stopping.load(Relaxed)) {
             let [node, other] = [(); 2].map(|()| self.below(self.clients.len()));
-            match self.below(13) {
+            match self.below(15) {
                 0..3 if self.current.is_some() => self.write(node).await?,
                 3..6 if self.current.is_some() => _ = self.read(node).await?,
                 6 if self.current.is_some() => self.erase(node).await?,
                 7 | 8 if self.current.is_some() => self.repartition(node).await?,
                 9 if self.current.is_some() => self.branch(node, other).await?,
+                10 if self.current.is_some() => self.replace_by_branch(node, other).await?,
+                11 if !self.dropped.is_empty() => self.set_clocks_ahead().await,
                 _ => self.administer(node, other).await?,
             }
             sleep(Duration::from_millis([0, 0, 20, 100, 400][self.below(5)])).await;
@@ -180,8 +193,8 @@ impl Tenant {
                 }
             }
             (_, 4) if !self.dropped.is_empty() => {
-                self.command(node, "PURGE DATABASE $name", "databases-purged").await?;
-                self.dropped.clear();
+                let place = self.below(self.dropped.len());
+                self.address_dropped(node, place, "PURGE", "databases-purged").await?;
             }
             _ => self.create(node).await?,
         }
@@ -201,9 +214,94 @@ impl Tenant {
         let statement =
             format!("CREATE OR REPLACE DATABASE $name OPTIONS {{partitions: {partitions}}} {wait}");
         if self.command(node, &statement, "databases-created").await? {
-            self.dropped.extend(self.current.replace(Contents::default()));
+            self.succeed_with(Contents::default());
         }
         Ok(())
+    }
+
+    fn succeed_with(&mut self, contents: Contents) {
+        self.note_drop();
+        self.serial += 1;
+        self.current = Some(Contents { created: self.serial, ..contents });
+    }
+
+    fn note_drop(&mut self) {
+        self.dropped.extend(self.current.take());
+        self.dropped.sort_by_key(|contents| contents.created);
+    }
+
+    /// Undrops or purges one of the dropped databases by its id. Returns it if the command has succeeded.
+    async fn address_dropped(
+        &mut self,
+        node: usize,
+        place: usize,
+        verb: &str,
+        situation: &'static str,
+    ) -> Result<Option<Contents>, Failure> {
+        let listing = "SHOW DROPPED DATABASES YIELD id, name WHERE name = $name RETURN id ORDER BY id";
+        // A node that does not reach the meta group lists what it knows.
+        let ids = self.send(node, listing).await.ok().filter(|ids| ids.len() == self.dropped.len());
+        let Some(ids) = ids.filter(|ids| self.purged.iter().all(|id| !ids.contains(id))) else {
+            return Ok(None);
+        };
+        if !self.command(node, &format!("{verb} DATABASE $name ID {}", ids[place]), situation).await? {
+            return Ok(None);
+        }
+        self.purged.extend((verb == "PURGE").then_some(ids[place]));
+        Ok(Some(self.dropped.remove(place)))
+    }
+
+    /// Puts a branch in the database's place beside a write, which must survive whether that is refused or not.
+    async fn replace_by_branch(&mut self, node: usize, other: usize) -> Result<(), Failure> {
+        let (write, branch) = (self.next_write(), format!("tenant{}r{}", self.number, self.serial));
+        if self.send(node, &format!("CREATE DATABASE {branch} FROM $name")).await.is_err() {
+            return Ok(());
+        }
+        let (replacing, pause) = (format!("CREATE OR REPLACE DATABASE $name FROM {branch}"), self.below(4));
+        let writing = async {
+            sleep(Duration::from_millis([0, 20, 100, 600][pause])).await;
+            self.send(other, &write).await
+        };
+        let (replaced, written) = tokio::join!(self.send(node, &replacing), writing);
+        let (serial, is_refused) =
+            (self.serial, |error: &ClusterError| error.what().contains("discardLaterWrites"));
+        let is_replaced = if replaced.as_ref().is_err_and(is_refused) {
+            self.cluster.note("replacements-refused", &self.name);
+            false
+        } else {
+            self.on_command(replaced, "databases-replaced-by-branches")?
+        };
+        if is_replaced && let Some(contents) = self.current.clone() {
+            // A doubtful write may be in both.
+            self.current.iter_mut().for_each(|old| old.fading.extend(&self.doubtful));
+            self.succeed_with(contents);
+        }
+        self.note_write(serial, &written);
+        _ = self.send(node, &format!("DROP DATABASE {branch} DESTROY DATA")).await;
+        self.read(other).await?;
+        if is_replaced && self.below(2) == 0 { self.return_to_predecessor(node).await } else { Ok(()) }
+    }
+
+    /// What is erased after a replacement must not come back with the replaced database.
+    async fn return_to_predecessor(&mut self, node: usize) -> Result<(), Failure> {
+        self.erase(node).await?;
+        if !self.command(node, "DROP DATABASE $name", "databases-dropped").await? {
+            return Ok(());
+        }
+        self.note_drop();
+        self.current =
+            self.address_dropped(node, self.dropped.len() - 2, "UNDROP", "predecessors-undropped").await?;
+        self.read(node).await.map(drop)
+    }
+
+    async fn set_clocks_ahead(&self) {
+        self.cluster.note("wall-clocks-set-ahead", "");
+        let set = |error| {
+            self.cluster.nodes().iter().for_each(|node| simulator::<Clocks>().set_wall_error(node.id, error))
+        };
+        set(CLOCK_ERROR);
+        sleep(CLOCK_ERROR_LASTS).await;
+        set(Duration::ZERO);
     }
 
     /// This changes no contents, so its outcome does not matter. The next steps run beside the copy.
@@ -250,9 +348,9 @@ impl Tenant {
             self.send(writer, &write).await
         };
         let (dropped, written) = tokio::join!(self.send(node, "DROP DATABASE $name"), writing);
-        self.note_write(&written);
+        self.note_write(self.serial, &written);
         if self.on_command(dropped, "databases-dropped")? {
-            self.dropped.extend(self.current.take());
+            self.note_drop();
         }
         Ok(())
     }
@@ -307,11 +405,11 @@ impl Tenant {
         )
     }
 
-    fn note_write(&mut self, result: &Result<Vec<i64>, ClusterError>) {
+    fn note_write(&mut self, serial: i64, result: &Result<Vec<i64>, ClusterError>) {
         match (result, &mut self.current) {
-            (Ok(_), Some(contents)) => _ = contents.present.insert(self.serial),
+            (Ok(_), Some(contents)) => _ = contents.present.insert(serial),
             (Err(error), _) if error.code().effect() == Effect::Unknown => {
-                _ = self.doubtful.insert(self.serial);
+                _ = self.doubtful.insert(serial);
             }
             _ => {}
         }
@@ -320,7 +418,7 @@ impl Tenant {
     async fn write(&mut self, node: usize) -> Result<(), Failure> {
         let statement = self.next_write();
         let result = self.send(node, &statement).await;
-        self.note_write(&result);
+        self.note_write(self.serial, &result);
         self.check_existence(&result, "tenant-writes")
     }
 
@@ -329,12 +427,15 @@ impl Tenant {
             return Ok(());
         };
         let statement = format!(
-            "USE {} MATCH (n {{serial: {serial}}}) WITH collect(n) AS both CALL db.erase(both) YIELD pending RETURN 0",
-            self.name
+            "USE {} MATCH (n {{serial: {serial}}}) WITH collect(n) AS both CALL db.erase(both, {{wait: duration({{seconds: {}}})}}) YIELD pending RETURN 0",
+            self.name,
+            [0, 0, 600][self.below(3)]
         );
         let result = self.send(node, &statement).await;
-        if let (Err(_), Some(contents)) = (&result, &mut self.current) {
-            contents.fading.insert(serial);
+        // It reaches the dropped databases of the name too.
+        for contents in self.current.iter_mut().chain(&mut self.dropped) {
+            contents.present.remove(&serial);
+            contents.fading.extend(result.is_err().then_some(serial));
         }
         self.check_existence(&result, "tenant-erasures")
     }

@@ -3,7 +3,10 @@
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
 
-use kotoba_base::limits::{DATABASE_GROUPS_MAX, DATABASE_PARTITIONS_MAX};
+use kotoba_base::{
+    level::FeatureLevel,
+    limits::{DATABASE_GROUPS_MAX, DATABASE_PARTITIONS_MAX},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -52,6 +55,40 @@ pub enum DatabaseCommand {
     Configure(DatabaseId, DatabaseOptions),
     /// Reports the size of a database with a quota.
     Measured(DatabaseId, u64),
+    /// Sets the [uptime](super::Now::uptime) at which a dropped database is purged. From feature level 11, like the following.
+    Expire(DatabaseId, SealEpoch, u64),
+    /// Creates the successor of a database, which has no name until it is complete. It cancels an earlier one.
+    Stage {
+        target: DatabaseId,
+        layout: NewLayout,
+        options: DatabaseOptions,
+        /// See [`Replacement::guard`](super::Replacement::guard).
+        guard: Option<u64>,
+    },
+    /// Stops the writes to the target of this successor, which is online at this epoch.
+    Freeze(DatabaseId, SealEpoch),
+    /// Drops the target of a complete successor, at the epoch in which its guard was checked.
+    Supersede {
+        successor: DatabaseId,
+        epoch: SealEpoch,
+        kept_until: u64,
+    },
+    /// Deletes a successor, and keeps the reason with its target.
+    Abandon(DatabaseId, String),
+}
+
+impl DatabaseCommand {
+    /// The lowest feature level whose programs know it.
+    pub const fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Expire(..)
+            | Self::Stage { .. }
+            | Self::Freeze(..)
+            | Self::Supersede { .. }
+            | Self::Abandon(..) => FeatureLevel::LINEAGE,
+            _ => FeatureLevel::COMMIT_IDS,
+        }
+    }
 }
 
 /// A layout to be founded.

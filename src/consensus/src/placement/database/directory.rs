@@ -5,7 +5,7 @@ use alloc::{boxed::Box, collections::BTreeMap, string::String, vec::Vec};
 use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::{ControlState, DatabaseId, DirectoryChange, LayoutId, SealEpoch, check_name};
+use super::{ControlState, DatabaseId, DirectoryChange, LayoutId, Lineage, SealEpoch, check_name};
 use crate::{
     placement::MetaState,
     raft::{GroupId, Index, ReplicaId},
@@ -43,7 +43,7 @@ pub struct Database {
     pub layout: LayoutId,
     pub status: DatabaseStatus,
     pub epoch: SealEpoch,
-    /// After a drop: the Unix time in seconds until which the data is kept.
+    /// After a drop: the Unix time in seconds until which the data is kept at least. It is only shown, and 0 destroys the data.
     pub kept_until: Option<u64>,
     pub copy: Option<CopyJob>,
     /// Why its last copy was cancelled.
@@ -58,6 +58,9 @@ pub struct Database {
     pub inherited_until: u64,
     pub options: DatabaseOptions,
     pub is_over_quota: bool,
+    /// Stored behind the directory, so that one of feature level 10 keeps its bytes.
+    #[serde(skip)]
+    pub lineage: Lineage,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -137,7 +140,7 @@ impl Database {
 
     /// Whether clients may use it.
     pub const fn is_open(&self) -> bool {
-        self.kept_until.is_none() && !self.is_incomplete()
+        self.kept_until.is_none() && !self.is_incomplete() && self.lineage.replacement.is_none()
     }
 }
 
@@ -215,14 +218,6 @@ impl Directory {
         targets.min().unwrap_or(LayoutId(self.last_id.0 + 1))
     }
 
-    /// The branches of a database, and theirs.
-    pub fn branches(&self, id: DatabaseId) -> impl Iterator<Item = (DatabaseId, &Database)> {
-        self.iter().filter(move |(_, database)| {
-            core::iter::successors(database.parent, |parent| self.get(*parent)?.parent)
-                .any(|parent| parent == id)
-        })
-    }
-
     /// A group's first voters, if the replica is one of them. Any other replica begins empty.
     pub fn founders(&self, group: GroupId, replica: ReplicaId) -> Option<&[ReplicaId]> {
         let layout = LayoutId::of(group);
@@ -255,13 +250,14 @@ impl Directory {
         let is_named = |(id, database): (DatabaseId, &Database)| {
             (LayoutId(1)..=self.last_id).contains(&id.home())
                 && check_name(&database.name).is_ok()
-                && (database.status != DatabaseStatus::Dropped) == (self.named(&database.name) == Some(id))
+                && (database.status != DatabaseStatus::Dropped && database.lineage.replacement.is_none())
+                    == (self.named(&database.name) == Some(id))
         };
         let has_layouts = |(id, database): (DatabaseId, &Database)| {
             let target = database.copy.iter().map(|copy| copy.target);
             let mut layouts =
                 database.retired.iter().map(|(layout, _)| *layout).chain(target).chain([database.layout]);
-            database.parent < Some(id) && layouts.all(|layout| self.owner(layout) == id)
+            self.has_valid_lineage(id) && layouts.all(|layout| self.owner(layout) == id)
         };
         let is_valid = |(id, layout): (LayoutId, &Layout)| {
             id <= self.last_id

@@ -15,13 +15,14 @@
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_base::limits::{DATABASE_GROUPS_MAX, DATABASE_PARTITIONS_MAX};
 
 use super::{
     Checkpoint, CopyJob, CopySource, Database, DatabaseCommand, DatabaseId, DatabaseOptions,
     DatabaseRefusal::{self, Busy, Misplaced, NameTaken, Outdated, PartitionCount, TooMany},
     DatabaseStatus::{self, Dropped, Failed, Loading, Online, Starting, Stopping, Switching},
-    Directory, DirectoryChange, INDEX_GAP, Layout, LayoutId, NewLayout, SealEpoch, check_name,
+    Directory, DirectoryChange, INDEX_GAP, Layout, LayoutId, NewLayout, Replacement, SealEpoch, check_name,
     command::require,
     directory::FIRST_INDEX_MAX,
 };
@@ -43,6 +44,21 @@ pub enum JobStep {
     Copy(CopyJob),
     /// The source has another layout by now.
     Restart(CopyJob),
+    /// Propose [`DatabaseCommand::Expire`].
+    Schedule(SealEpoch),
+    /// The successor is complete. Check its guard, then propose [`DatabaseCommand::Supersede`].
+    Replace(Replacement),
+    /// The job of this database comes first.
+    Await(DatabaseId),
+}
+
+/// The clocks that jobs go by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Now {
+    /// The wall clock, in seconds. It may be wrong, so it ends only what holds no data of its own.
+    pub unix: u64,
+    /// A timestamp of the meta group's oracle: microseconds for which the cluster has run. `None` below feature level 11.
+    pub uptime: Option<u64>,
 }
 
 impl Database {
@@ -52,20 +68,29 @@ impl Database {
 }
 
 impl Directory {
-    /// `now` is the Unix time in seconds.
-    pub fn next_step(&self, id: DatabaseId, now: u64) -> Option<JobStep> {
-        let database @ &Database { layout, status, epoch, kept_until, .. } = self.get(id)?;
-        let expired = database.retired.iter().find(|(_, until)| *until <= now);
+    pub fn next_step(&self, id: DatabaseId, now: Now) -> Option<JobStep> {
+        let database @ &Database { layout, status, epoch, kept_until, lineage, .. } = self.get(id)?;
+        let expired = database.retired.iter().find(|(_, until)| *until <= now.unix);
+        let purge = JobStep::Propose(DatabaseCommand::Purge(id, epoch));
         Some(match status {
             Stopping if mutant!(M439) => JobStep::Propose(DatabaseCommand::Finish(id, epoch)),
             Starting | Stopping => JobStep::Seal(layout, epoch),
             // Only the coordinator that paused the database knows how little is left to copy.
             Switching => JobStep::Propose(DatabaseCommand::Resume(id, epoch)),
             _ if let Some((layout, _)) = expired => JobStep::Propose(DatabaseCommand::Delete(*layout)),
-            Dropped if kept_until? <= now || mutant!(M454) => {
-                JobStep::Propose(DatabaseCommand::Purge(id, epoch))
+            Dropped if kept_until == Some(0) || mutant!(M454) => purge,
+            Dropped if mutant!(M472) => return (kept_until? <= now.unix).then_some(purge),
+            Dropped => match (lineage.expires, now.uptime?) {
+                (Some(expires), uptime) => return (expires <= uptime).then_some(purge),
+                (None, _) => JobStep::Schedule(epoch),
+            },
+            Failed => return None,
+            Online if let Some(replacement) = lineage.replacement => {
+                match self.get(replacement.target)?.status {
+                    Online => JobStep::Replace(replacement),
+                    _ => JobStep::Await(replacement.target),
+                }
             }
-            Dropped | Failed => return None,
             Loading | Online => {
                 let copy = database.copy.clone()?;
                 if self.is_current(copy.source.layout()?) {
@@ -90,6 +115,8 @@ impl Directory {
         let is_at = |id: &DatabaseId, epoch: &SealEpoch, statuses: &[DatabaseStatus]| {
             require(get(id)?.epoch == *epoch && statuses.contains(&get(id)?.status), Outdated)
         };
+        let replacement =
+            |id: &DatabaseId| get(id)?.lineage.replacement.filter(|it| !it.is_committed).ok_or(Outdated);
         match command {
             DatabaseCommand::Create { name, layout, .. } => {
                 check_name(name)?;
@@ -97,11 +124,18 @@ impl Directory {
                 self.check_layout(state, layout, None)
             }
             DatabaseCommand::Drop { id, .. } => {
-                require(!id.is_default() && get(id)?.kept_until.is_none(), Outdated)
+                let database = get(id)?;
+                require(
+                    !id.is_default()
+                        && database.kept_until.is_none()
+                        && database.lineage.replacement.is_none(),
+                    Outdated,
+                )
             }
             DatabaseCommand::Undrop(id) => {
                 require(get(id)?.kept_until.is_some(), Outdated)?;
-                require(self.named(&get(id)?.name).is_none_or(|holder| holder == *id), NameTaken)
+                let is_free = self.named(&get(id)?.name).is_none_or(|holder| holder == *id);
+                require(is_free && self.successor(*id).is_none(), NameTaken)
             }
             DatabaseCommand::Finish(id, epoch) => is_at(id, epoch, &[Starting, Stopping]),
             DatabaseCommand::Purge(id, epoch) => is_at(id, epoch, &[Stopping, Dropped]),
@@ -133,6 +167,22 @@ impl Directory {
                 Outdated,
             ),
             DatabaseCommand::Configure(id, _) | DatabaseCommand::Measured(id, _) => get(id).map(drop),
+            DatabaseCommand::Expire(id, epoch, _) => {
+                is_at(id, epoch, &[Dropped]).and(require(get(id)?.lineage.expires.is_none(), Outdated))
+            }
+            DatabaseCommand::Stage { target, layout, .. } => {
+                require(!target.is_default() && get(target)?.is_open(), Outdated)?;
+                self.check_layout(state, layout, None)
+            }
+            DatabaseCommand::Freeze(successor, epoch) => {
+                is_at(&replacement(successor)?.target, epoch, &[Online])
+            }
+            DatabaseCommand::Supersede { successor, epoch, .. } => {
+                let Replacement { target, guard, .. } = replacement(successor)?;
+                require(get(successor)?.status == Online, Outdated)?;
+                is_at(&target, epoch, &[if guard.is_some() { Switching } else { Online }])
+            }
+            DatabaseCommand::Abandon(successor, _) => replacement(successor).map(drop),
         }
     }
 
@@ -161,7 +211,12 @@ impl Directory {
     }
 
     /// A refused change uses up its version too, so that its writer learns the outcome.
-    pub(in crate::placement) fn apply(self: &mut Arc<Self>, state: &mut MetaState, change: DirectoryChange) {
+    pub(in crate::placement) fn apply(
+        self: &mut Arc<Self>,
+        state: &mut MetaState,
+        change: DirectoryChange,
+        level: FeatureLevel,
+    ) {
         if change.read != self.version {
             return;
         }
@@ -171,34 +226,41 @@ impl Directory {
         directory.writers.truncate(WRITERS_MAX);
         state.map.epoch += 1;
         if is_valid {
-            directory.execute(state, change.command);
+            directory.execute(state, change.command, level);
             state.map.groups.retain(|group| !directory.has_ended(group.group));
         }
     }
 
-    fn execute(&mut self, state: &mut MetaState, command: DatabaseCommand) -> Option<()> {
+    fn execute(
+        &mut self,
+        state: &mut MetaState,
+        command: DatabaseCommand,
+        level: FeatureLevel,
+    ) -> Option<()> {
         match command {
             DatabaseCommand::Create { name, layout, options } => {
-                self.create(state, name, &layout, options)?;
+                let id = self.create(state, name.clone(), &layout, options)?;
+                self.names.insert(name, id);
             }
             DatabaseCommand::Drop { id, .. } if self.get(id)?.is_incomplete() => self.purge(id)?,
             DatabaseCommand::Drop { id, kept_until } => {
-                self.cancel(id, "the database was dropped".into());
-                let database = self.get_mut(id)?;
-                database.begin_epoch(Stopping);
-                database.kept_until = Some(kept_until);
+                self.successor(id).map(|(successor, _)| self.purge(successor));
+                self.begin_drop(id, kept_until)?;
             }
             DatabaseCommand::Undrop(id) => {
                 let database = self.databases.get_mut(&id)?;
                 database.begin_epoch(Starting);
-                database.kept_until = None;
+                (database.kept_until, database.lineage.expires) = (None, None);
                 self.names.insert(database.name.clone(), id);
+                self.promote(id, self.usurper(id)?)?;
             }
             DatabaseCommand::Finish(id, epoch) => {
                 let database = self.get_mut(id)?;
                 (database.status, database.inheritance) =
                     (if epoch.is_sealed() { Dropped } else { Online }, None);
-                self.names.retain(|_, holder| *holder != id || !epoch.is_sealed());
+                if epoch.is_sealed() {
+                    self.release_name(id)?;
+                }
             }
             DatabaseCommand::Purge(id, _) => self.purge(id)?,
             DatabaseCommand::Repartition(id, layout) => self.found(state, id, &layout)?,
@@ -219,6 +281,11 @@ impl Directory {
                 database.retired.extend((old != target).then_some((old, kept_until)));
                 database.inherited_until =
                     inheritance.as_ref().map_or(database.inherited_until, |state| state.reserved);
+                if let Some(CopyJob { source: CopySource::Branch { below, .. }, .. }) = database.copy
+                    && level >= FeatureLevel::LINEAGE
+                {
+                    database.lineage.fork = below;
+                }
                 (database.copy, database.inheritance) = (None, inheritance);
                 self.layouts.extend(old.is_genesis().then(|| (old, Layout::default())));
             }
@@ -236,11 +303,37 @@ impl Directory {
                 let database = self.get_mut(id)?;
                 database.is_over_quota = database.options.quota_bytes.is_some_and(|quota| bytes > quota);
             }
+            DatabaseCommand::Expire(id, _, uptime) => self.get_mut(id)?.lineage.expires = Some(uptime),
+            DatabaseCommand::Stage { target, layout, options, guard } => {
+                self.successor(target).map(|(earlier, _)| self.purge(earlier));
+                self.get_mut(target)?.failure = None;
+                let id = self.create(state, self.name(target).into(), &layout, options)?;
+                self.get_mut(id)?.lineage.replacement =
+                    Some(Replacement { target, guard, is_committed: false });
+            }
+            DatabaseCommand::Freeze(successor, _) => {
+                self.get_mut(self.get(successor)?.lineage.replacement?.target)?.begin_epoch(Switching);
+            }
+            DatabaseCommand::Supersede { successor, kept_until, .. } => {
+                let replacement = self.get_mut(successor)?.lineage.replacement.as_mut()?;
+                replacement.is_committed = true;
+                let target = replacement.target;
+                self.begin_drop(target, kept_until)?;
+            }
+            DatabaseCommand::Abandon(successor, why) => self.abandon(successor, why)?,
         }
         Some(())
     }
 
-    fn get_mut(&mut self, id: DatabaseId) -> Option<&mut Database> {
+    fn begin_drop(&mut self, id: DatabaseId, kept_until: u64) -> Option<()> {
+        self.cancel(id, "the database was dropped".into());
+        let database = self.get_mut(id)?;
+        database.begin_epoch(Stopping);
+        database.kept_until = Some(kept_until);
+        Some(())
+    }
+
+    pub(super) fn get_mut(&mut self, id: DatabaseId) -> Option<&mut Database> {
         if id.is_default() { Some(&mut self.default) } else { self.databases.get_mut(&id) }
     }
 
@@ -254,14 +347,14 @@ impl Directory {
         name: String,
         layout: &NewLayout,
         options: DatabaseOptions,
-    ) -> Option<()> {
+    ) -> Option<DatabaseId> {
         self.last_id.0 -= u32::from(
             mutant!(M453)
                 && self.last_id.0 > 0
                 && self.is_deleted(self.last_id)
                 && self.is_purged(DatabaseId(self.last_id.0)),
         );
-        let id = DatabaseId(self.last_id.0 + 1);
+        let id = self.next_id();
         let control_founders = add_group(state, id.control(), &layout.voters[0]);
         let parent = layout.source.and_then(|(source, _)| source.layout()).map(|source| self.owner(source));
         let (status, epoch) = if layout.source.is_some() {
@@ -269,7 +362,6 @@ impl Directory {
         } else {
             (Starting, SealEpoch::default())
         };
-        self.names.insert(name.clone(), id);
         let database = Database {
             name,
             control_founders,
@@ -281,7 +373,7 @@ impl Directory {
             ..Database::default()
         };
         self.databases.insert(id, database);
-        self.found(state, id, layout)
+        self.found(state, id, layout).map(|()| id)
     }
 
     fn found(
@@ -310,6 +402,9 @@ impl Directory {
     fn cancel(&mut self, id: DatabaseId, why: String) -> Option<()> {
         let database = self.get_mut(id)?;
         let target = database.copy.take()?.target;
+        if database.lineage.replacement.is_some() {
+            return self.abandon(id, why);
+        }
         database.failure = Some(why);
         match database.status {
             Loading => (database.status, database.layout) = (Failed, id.home()),
@@ -319,13 +414,13 @@ impl Directory {
         self.layouts.remove(&target).map(drop)
     }
 
-    fn purge(&mut self, id: DatabaseId) -> Option<()> {
-        let parent = self.databases.remove(&id)?.parent;
-        self.names.retain(|_, holder| *holder != id);
+    pub(super) fn purge(&mut self, id: DatabaseId) -> Option<()> {
+        self.release_name(id);
+        let Database { parent, lineage, .. } = self.databases.remove(&id)?;
         self.layouts.retain(|_, layout| layout.database != id);
         let branches = self.iter().filter(|(_, database)| database.parent == Some(id));
         for (branch, status) in Vec::from_iter(branches.map(|(branch, database)| (branch, database.status))) {
-            self.get_mut(branch)?.parent = parent;
+            self.set_parent(branch, parent, lineage.fork.min(self.get(branch)?.lineage.fork))?;
             if status == Loading {
                 self.cancel(branch, "its source was purged".into());
             }

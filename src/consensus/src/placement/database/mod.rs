@@ -6,6 +6,7 @@
 //! | `directory` | the meta group's list of databases |
 //! | `command` | what changes that list |
 //! | `lifecycle` | its transitions, and the next step of each job |
+//! | `lineage` | which databases derive from which, and how one replaces another |
 //! | `control` | the state machine of a database's control group |
 
 mod command;
@@ -13,6 +14,7 @@ mod control;
 mod directory;
 mod id;
 mod lifecycle;
+mod lineage;
 #[cfg(test)]
 mod tests;
 
@@ -23,4 +25,5 @@ pub use directory::{
     INDEX_GAP, Layout, SYSTEM_NAME,
 };
 pub use id::{DatabaseId, LayoutId, SealEpoch};
-pub use lifecycle::JobStep;
+pub use lifecycle::{JobStep, Now};
+pub use lineage::{Lineage, Replacement};

@@ -14,6 +14,12 @@ use crate::{
     raft::{GroupId, PeerId},
 };
 
+mod lineage;
+
+const fn at(time: u64) -> Now {
+    Now { unix: time, uptime: Some(time) }
+}
+
 struct Cluster(MetaGroup);
 
 impl Cluster {
@@ -113,9 +119,16 @@ fn a_name_is_free_only_after_the_seal_and_an_id_never() {
     assert!(!cluster.create("acme", 1));
     assert!(cluster.change(DatabaseCommand::Finish(id, SealEpoch(1))));
     cluster.0.apply(&delayed);
-    assert_eq!((cluster.0.directory().named("acme"), cluster.0.directory().next_step(id, 99)), (None, None));
+    assert_eq!(cluster.0.directory().next_step(id, at(500)), Some(JobStep::Schedule(SealEpoch(1))));
+    assert!(cluster.change(DatabaseCommand::Expire(id, SealEpoch(1), 100)));
+    let wrong_clock = Now { unix: u64::MAX, uptime: Some(99) };
+    assert_eq!(cluster.0.directory().next_step(id, wrong_clock), None);
+    assert_eq!(
+        (cluster.0.directory().named("acme"), cluster.0.directory().next_step(id, at(99))),
+        (None, None)
+    );
 
-    let Some(JobStep::Propose(purge)) = cluster.0.directory().next_step(id, 100) else {
+    let Some(JobStep::Propose(purge)) = cluster.0.directory().next_step(id, at(100)) else {
         panic!("it has expired")
     };
     assert!(cluster.change(DatabaseCommand::Undrop(id)));
@@ -141,10 +154,10 @@ fn a_resumed_database_is_not_switched_by_its_former_coordinator() {
         assert!(cluster.change(command) && !cluster.change(switch(1)));
     }
     assert!(cluster.change(switch(3)) && !cluster.change(Resume(id, SealEpoch(3))));
-    assert_eq!(cluster.0.directory().next_step(id, 0), Some(JobStep::Seal(target, SealEpoch(4))));
+    assert_eq!(cluster.0.directory().next_step(id, at(0)), Some(JobStep::Seal(target, SealEpoch(4))));
     assert!(cluster.change(Finish(id, SealEpoch(4))) && !cluster.change(repartition));
-    assert_eq!(cluster.0.directory().next_step(id, 99), None);
-    let Some(JobStep::Propose(delete)) = cluster.0.directory().next_step(id, 100) else {
+    assert_eq!(cluster.0.directory().next_step(id, at(99)), None);
+    let Some(JobStep::Propose(delete)) = cluster.0.directory().next_step(id, at(100)) else {
         panic!("it has expired")
     };
     assert!(cluster.change(delete));
