@@ -14,8 +14,10 @@ use tokio::time::sleep;
 use crate::{
     backup::restore,
     bolt::{BEGIN, Driver, RESET, map},
+    command::run,
     draining::bolt_address,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
+    history::{attempt, integer, rows},
     metrics::{scrape, series},
 };
 
@@ -23,8 +25,10 @@ use crate::{
 /// `history.json` are what it said then.
 const RELEASE_0_1: &[u8] = include_bytes!("released/e2d22dc.tar.gz");
 /// These also have labels, constraints and indexes, and `rows.jsonl` with the release's answers to `queries.cypher`.
-const WITH_CYPHER: [&[u8]; 2] =
-    [include_bytes!("released/f32e9b9.tar.gz"), include_bytes!("released/4e3137c6.tar.gz")];
+const WITH_CYPHER: [&[u8]; 3] =
+    [include_bytes!("released/f32e9b9.tar.gz"), include_bytes!("released/4e3137c6.tar.gz"), WITH_DATABASES];
+/// This one also has the database `shop` with a full-text index, its branches `trial` and the dropped `old`, and an `archive`.
+const WITH_DATABASES: &[u8] = include_bytes!("released/c3c9cbcd.tar.gz");
 
 /// One node, to begin where the release stopped, and the directory with what it left.
 fn prepare(archive: &[u8]) -> (Cluster, PathBuf) {
@@ -172,4 +176,37 @@ async fn an_upgraded_cluster_keeps_its_defaults_until_an_admin_changes_them() {
         assert!(refused.stderr.contains("system takes no data"), "{refused:?}");
         cluster.finish();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_databases_of_feature_level_10_keep_their_data_and_lineage() {
+    let (mut cluster, left) = prepare(WITH_DATABASES);
+    fs::rename(left.join("data"), &cluster.nodes[0].data_dir).expect("both are in one directory");
+    cluster.launch(0);
+    cluster.until_raised().await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    let search = "USE trial CALL db.index.fulltext.queryNodes('names', 'lund') YIELD node RETURN node.id";
+    assert_eq!(integer(&client, search).await, 2);
+    let unknown_fork = attempt(&client, "CREATE OR REPLACE DATABASE shop FROM trial").await.unwrap_err();
+    assert!(unknown_fork.what().contains("discardLaterWrites"), "{unknown_fork}");
+    let erase = "USE shop MATCH (p:Person {id: 2}) CALL db.erase(p) YIELD erasedIn RETURN size(erasedIn)";
+    assert_eq!(integer(&client, erase).await, 2);
+    // The wall clock has passed its period long ago.
+    rows(&client, "UNDROP DATABASE old").await;
+    assert_eq!(integer(&client, "USE old MATCH (p:Person) RETURN sum(p.id)").await, 1);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_archive_of_feature_level_10_is_restored() {
+    let (mut cluster, left) = prepare(WITH_DATABASES);
+    let (archive, line) = (left.join("archive").display().to_string(), cluster.command_line(0));
+    run(&["archive", "verify", &archive]).await.success();
+    run(&["archive", "restore", &archive, &line[0], &line[1], &line[2]]).await.success();
+    cluster.launch(0);
+    cluster.until_serving().await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    assert_eq!(integer(&client, "USE trial MATCH (p:Person)-->(q) RETURN q.id").await, 2);
+    assert!(attempt(&client, "USE shop CREATE (:Person {id: 1})").await.is_err(), "the constraint holds");
+    check_with_cypher(cluster, &left).await;
 }

@@ -74,7 +74,7 @@ async fn a_retention_holds_for_all_databases_but_those_with_their_own() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_export_beside_a_writer_has_whole_transactions() {
     let (cluster, client) = start(8).await;
-    cluster.command(&["node", "create", "--key=bank", "balance=0"]).await.success();
+    cluster.command(&["node", "create", "--key=bank", "balance:=0"]).await.success();
     rows(&client, "UNWIND range(0, 49) AS i CREATE (:Account {id: i, balance: 0})").await;
     let writing = async {
         for round in 0.. {

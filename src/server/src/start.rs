@@ -218,6 +218,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     let mut plan = Plan::new(own_address.clone(), config.peers.iter().cloned(), partitions, factor)
         .expecting(config.expected.iter().cloned());
     plan.is_tie_breaker = config.tie_breaker;
+    plan.founding_refusal = protection::founding_refusal(&config).map(|error| error.what());
     plan.has_fixed_port = config.listen.port() != 0;
     let hello = LocalHello::new(&identity, key, own_address.clone(), plan.addresses(), partitions, factor);
     if !config.tuning.raft.hesitation.is_zero() {

@@ -31,6 +31,8 @@ pub struct Plan {
     pub is_tie_breaker: bool,
     /// The system has not just chosen its port, so a cluster may know its address.
     pub has_fixed_port: bool,
+    /// Why it may only join a cluster that exists.
+    pub founding_refusal: Option<String>,
     /// Its peers are members of a cluster that have dialled it, so it founds none.
     is_claimed: bool,
 }
@@ -53,6 +55,7 @@ impl Plan {
             replication_factor,
             is_tie_breaker: false,
             has_fixed_port: true,
+            founding_refusal: None,
             is_claimed: false,
         }
     }
@@ -177,6 +180,9 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
     let clusters: BTreeMap<ClusterId, &PeerCluster> =
         hellos().filter_map(|hello| hello.cluster.as_ref()).map(|c| (c.cluster_id, c)).insert_all();
     match clusters.len() {
+        0 if let Some(what) = &plan.founding_refusal => {
+            return Decision::Refuse(Reason::new(ErrorCode::Configuration, what));
+        }
         0 if plan.is_tie_breaker => {
             let what = "none of the peers answers from a cluster, and a tie-breaker begins none: start them without its address";
             return Decision::Wait(vec![Reason::new(ErrorCode::PeersDown, what)]);

@@ -29,12 +29,15 @@ pub(super) fn needs_users(config: &NodeConfig) -> bool {
     is_exposed(config) && !config.insecure && !config.without_passwords
 }
 
-/// Refuses a new node before it writes anything, unless it creates a user or has the secret of a cluster that may have some.
+/// A cluster that this node founded would be open, so it may only join one, which may have users.
+pub(super) fn founding_refusal(config: &NodeConfig) -> Option<ClusterError> {
+    (needs_users(config) && config.first_admin.is_none()).then(|| refusal(config))
+}
+
+/// Refuses a new node without peers before it writes anything.
 pub(super) fn check_settings(config: &NodeConfig) -> Result<(), ClusterError> {
-    let may_get_users = config.first_admin.is_some()
-        || config.cluster_secret.is_some() && !config.peers.is_empty()
-        || fs::exists(&config.data_dir.join(identity::FILE)).unwrap_or(true);
-    if needs_users(config) && !may_get_users { Err(refusal(config)) } else { Ok(()) }
+    let is_new = || !fs::exists(&config.data_dir.join(identity::FILE)).unwrap_or(true);
+    founding_refusal(config).filter(|_| config.peers.is_empty() && is_new()).map_or(Ok(()), Err)
 }
 
 /// Returns when the cluster turns out to have no users, or has lost its last one, and the node needs some.

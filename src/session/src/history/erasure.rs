@@ -361,6 +361,11 @@ impl Transaction {
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
             manager.erase(&self.activity, &erasure).await?;
             let reach = Box::pin(manager.erase_derived(&erasure)).await?;
+            if !reach.erased_in.is_empty() {
+                let description =
+                    format!("The entities were erased there too: {}.", reach.erased_in.join(", "));
+                self.warn("History.Branched", "The database has branches or predecessors.", description);
+            }
             if !reach.held_by.is_empty() {
                 let description = format!(
                     "An erasure does not reach a branch's source or siblings, nor a copy that is still being made. Erase it in: {}.",

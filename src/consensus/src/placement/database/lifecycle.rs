@@ -33,6 +33,8 @@ use crate::{
 
 /// Changes that are remembered, for those whose answer was lost.
 const WRITERS_MAX: usize = 64;
+/// No retired layout is meant to be kept this long.
+const RETIRED_SECONDS_MAX: u64 = 600;
 
 /// What a database's job has to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +72,11 @@ impl Database {
 impl Directory {
     pub fn next_step(&self, id: DatabaseId, now: Now) -> Option<JobStep> {
         let database @ &Database { layout, status, epoch, kept_until, lineage, .. } = self.get(id)?;
-        let expired = database.retired.iter().find(|(_, until)| *until <= now.unix);
+        // A clock that was far ahead at the switch must not keep a retired layout, and the erased data in it, for that long.
+        let expired = database
+            .retired
+            .iter()
+            .find(|(_, until)| !(1..RETIRED_SECONDS_MAX).contains(&until.saturating_sub(now.unix)));
         let purge = JobStep::Propose(DatabaseCommand::Purge(id, epoch));
         Some(match status {
             Stopping if mutant!(M439) => JobStep::Propose(DatabaseCommand::Finish(id, epoch)),
