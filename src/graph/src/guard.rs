@@ -159,6 +159,11 @@ impl ConstraintSet {
 }
 
 impl Defined {
+    /// The row of constraints that no entry of this partition has defined.
+    pub(super) fn row(guard: ConstraintSet) -> Vec<u8> {
+        postcard::to_allocvec(&Self { guard, since: 0 }).expect("plain data always encodes")
+    }
+
     pub(super) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         view.get(&rows::key(group, GUARD, &[]))?.map_or_else(|| Ok(Self::default()), |row| Self::parse(&row))
     }

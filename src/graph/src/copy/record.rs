@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{CopyEntry, PAGE_BYTES};
 use crate::{
     Cid, content,
+    guard::{ConstraintSet, Defined},
     history::Horizon,
     rows::{self, KEY_PREFIX, VersionItem},
 };
@@ -48,6 +49,11 @@ pub struct SessionCopy {
 }
 
 impl Record {
+    /// The record that defines constraints in a target, unless that has later ones.
+    pub fn constraints(constraints: ConstraintSet) -> Self {
+        Self::Constraints(Defined::row(constraints))
+    }
+
     /// The record of a snapshot's item, unless that belongs to a session or to its partition. `clock_at` gives the clock at a log index.
     ///
     /// # Errors

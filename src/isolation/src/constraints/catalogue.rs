@@ -27,7 +27,7 @@ pub struct Catalogue {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
     pub name: String,
-    /// The version that it came with: another one may have had its name.
+    /// The version that it came with: another one may have had its name. It is 0 for an inherited constraint.
     pub since: u64,
     label: String,
     properties: Vec<String>,
@@ -74,6 +74,11 @@ impl Rule {
 
     pub fn is_constraint(&self) -> bool {
         self.is_unique || self.is_required
+    }
+
+    /// Whether it is a constraint that was in force in the source of a restore or a branch. Only a user drops such a one.
+    pub fn is_inherited(&self) -> bool {
+        self.is_constraint() && self.since == 0
     }
 
     /// Whether a seek may rely on finding at most one node.
@@ -167,6 +172,20 @@ impl Catalogue {
             rule.properties.iter().map(move |name| (label.clone(), name.clone()))
         });
         ConstraintSet { version: self.version, watched: watched.collect() }
+    }
+
+    /// The same, if there are constraints that a partition may not know.
+    pub fn unpublished(&self) -> Option<ConstraintSet> {
+        (self.published != self.version && self.constraints().next().is_some()).then(|| self.guard())
+    }
+
+    /// Has a new database check its constraints again, under a version above this one.
+    pub fn inherit(&mut self, above: u64) {
+        self.version = self.version.max(above) + 1;
+        self.retiring.clear();
+        for rule in self.rules.iter_mut().filter(|rule| rule.is_constraint() && rule.is_ready) {
+            (rule.is_ready, rule.since) = (false, 0);
+        }
     }
 
     /// Whether nothing is left to do.

@@ -46,15 +46,22 @@ pub trait SchemaEnvironment {
     ) -> impl Future<Output = Result<Option<ClusterError>, ClusterError>>;
 }
 
-/// Takes the next steps of a change that has stalled.
+/// Takes the next steps of a change that has stalled. A violated constraint does not hold up the others.
 pub async fn resume(cluster: &impl SchemaEnvironment, catalogue: &Catalogue) -> Result<(), ClusterError> {
-    match catalogue.rules.iter().find(|rule| !rule.is_ready) {
-        Some(rule) => validate(cluster, rule).await,
-        None => publish(cluster).await,
+    if catalogue.rules.iter().all(|rule| rule.is_ready) {
+        return publish(cluster).await;
     }
+    let mut outcome = Ok(());
+    for rule in catalogue.rules.iter().filter(|rule| !rule.is_ready) {
+        match validate(cluster, rule).await {
+            Err(violation) if violation.code() == ErrorCode::Constraint => outcome = Err(violation),
+            validated => validated?,
+        }
+    }
+    outcome
 }
 
-/// Makes a constraint of the catalogue ready, or removes it.
+/// Makes a constraint of the catalogue ready, or removes it. An inherited one stays enforced although it is violated.
 pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(), ClusterError> {
     if !mutant!(M420) {
         publish(cluster).await?;
@@ -63,6 +70,9 @@ pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(
     if mutant!(M420) {
         publish(cluster).await?;
     }
+    if let Some(violation) = violation.as_ref().filter(|_| rule.is_inherited()) {
+        return Err(violation.clone());
+    }
     let deciding = cluster.change_catalogue(|catalogue| match violation {
         Some(_) => catalogue.remove(|known| known == rule),
         None => {
@@ -70,7 +80,7 @@ pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(
         }
     });
     // Another node may have decided first, on another snapshot.
-    if deciding.await?.rules.iter().any(|known| known.since == rule.since) {
+    if deciding.await?.rules.iter().any(|known| (known.since, &known.name) == (rule.since, &rule.name)) {
         return Ok(());
     }
     publish(cluster).await?;

@@ -1,6 +1,6 @@
 //! The schema catalogue as far as this node knows it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool};
 
 use kotoba_consensus::placement::Register;
 use kotoba_isolation::constraints::{Constraints, catalogue::Catalogue};
@@ -12,6 +12,8 @@ use kotoba_rpc::error::ClusterError;
 pub(crate) struct SchemaCache {
     database: Arc<DatabaseState>,
     latest: Mutex<Option<Arc<DecodedSchema>>>,
+    /// This node's last check has found that the data violates an inherited constraint.
+    pub(super) is_violated: AtomicBool,
 }
 
 /// What every transaction needs of the catalogue.
@@ -26,7 +28,7 @@ pub(crate) struct DecodedSchema {
 
 impl SchemaCache {
     pub(crate) fn new(database: Arc<DatabaseState>) -> Self {
-        Self { database, latest: Mutex::default() }
+        Self { database, latest: Mutex::default(), is_violated: false.into() }
     }
 
     /// The catalogue as of the last timestamp that this node has allocated, or a later one.

@@ -1,7 +1,7 @@
 //! Schema commands. It drives [the online change of constraints](change), which the meta group's leader resumes if its coordinator dies.
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -25,12 +25,14 @@ use kotoba_node::{handle::database::DatabaseState, probe::Step};
 use kotoba_query::{EntityKind, Error, Failure, SchemaChange, SearchIndex};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{Outcome, WriteScope};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::TransactionManager;
 
 /// The meta group's leader resumes an unfinished change that has stalled for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A scan that has found a violation is repeated after so many times its duration.
+const RESCAN_FACTOR: u32 = 20;
 /// Partitions that are told of a change at a time.
 const AT_ONCE: usize = 64;
 /// The pause while a partition has intents that are older than a change.
@@ -38,7 +40,7 @@ const INTENT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Resumes stalled schema changes, as long as the node runs.
 pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<DatabaseState>) {
-    let mut before = None;
+    let (mut before, mut next_scan) = (None, Instant::now());
     loop {
         database.active().await;
         sleep(STALL_TIMEOUT).await;
@@ -52,18 +54,48 @@ pub(crate) async fn keep(transactions: Weak<TransactionManager>, database: Arc<D
             transactions.router.routing.leads(GroupId::META)
                 || !catalogue.retiring.is_empty() && !transactions.router.has_commit_ids()
         };
-        if let Some(catalogue) = &now
-            && now == before
-            && is_responsible(catalogue)
-            && let Err(error) = Box::pin(change::resume(&SchemaDriver(&transactions), catalogue)).await
-        {
-            kotoba_runtime::warn!("a change of constraints was not completed: {}", error.what());
+        let is_violated = &transactions.schema.is_violated;
+        match &now {
+            Some(catalogue) if now == before && is_responsible(catalogue) => {
+                let began = Instant::now();
+                if began >= next_scan && Box::pin(transactions.resume_change(catalogue)).await {
+                    next_scan = Instant::now() + began.elapsed() * RESCAN_FACTOR;
+                }
+            }
+            _ => {
+                is_violated.store(false, Relaxed);
+                next_scan = Instant::now();
+            }
         }
-        before = now.inspect(|_| database.touch());
+        // Only a write ends a violation, and that wakes the database.
+        if now.is_some() && !is_violated.load(Relaxed) {
+            database.touch();
+        }
+        before = now;
     }
 }
 
 impl TransactionManager {
+    /// Returns whether the data violates an inherited constraint.
+    async fn resume_change(self: &Arc<Self>, catalogue: &Catalogue) -> bool {
+        let Err(error) = change::resume(&SchemaDriver(self), catalogue).await else {
+            self.schema.is_violated.store(false, Relaxed);
+            return false;
+        };
+        let is_left = |rule: &Rule| rule.is_inherited() && !rule.is_ready;
+        let is_violated = error.code() == ErrorCode::Constraint
+            && self.schema.catalogue().is_ok_and(|now| now.rules.iter().any(is_left));
+        let (name, what) = (&self.database().name, error.what());
+        if !is_violated {
+            kotoba_runtime::warn!("a change of constraints in {name} was not completed: {what}");
+        } else if !self.schema.is_violated.swap(true, Relaxed) {
+            kotoba_runtime::warn!(
+                "the restored data of {name} violates a constraint, which new writes still obey: {what}"
+            );
+        }
+        is_violated
+    }
+
     /// Checks the constraints that a copy has inherited.
     pub(crate) async fn settle_schema(self: &Arc<Self>) -> Result<(), ClusterError> {
         self.registers.latest_registers().await?;
