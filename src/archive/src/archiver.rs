@@ -19,8 +19,8 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Checkpoint, ErasureLog, Folder, Kind, Metadata, Pending, PendingErasure, Segment,
-    format::{Head, Part},
+    Base, Catalog, Checkpoint, ErasureLog, Folder, Kind, Metadata, Pending, PendingErasure, Segment,
+    format::{Head, Part, PartCount},
 };
 
 const PART_BYTES: usize = 4 << 20;
@@ -82,13 +82,59 @@ impl Archiver {
         self.state().checkpoint.floor
     }
 
-    /// `now` is the time since 1970.
-    pub fn is_full_backup_due(&self, now: Duration, interval: Duration) -> bool {
-        let Checkpoint { last, last_full, chain_start, .. } = self.state().checkpoint;
-        let is_recent =
-            |full: Segment| now.abs_diff(Duration::from_secs(full.unix_seconds.into())) < interval;
-        last.is_some()
-            && !last_full.is_some_and(|full| (full.end >= chain_start || mutant!(M467)) && is_recent(full))
+    /// All changes below this timestamp are archived.
+    pub fn through(&self) -> Timestamp {
+        self.state().checkpoint.through
+    }
+
+    /// `now` is the time since 1970, and `interval` that between full backups.
+    pub fn base(&self, now: Duration, interval: Duration) -> Base {
+        match self.usable_full_backup() {
+            Some(full) if now.abs_diff(Duration::from_secs(full.unix_seconds.into())) < interval => {
+                Base::Recent
+            }
+            Some(_) => Base::Old,
+            None => Base::Missing,
+        }
+    }
+
+    fn usable_full_backup(&self) -> Option<Segment> {
+        let Checkpoint { last_full, chain_start, .. } = self.state().checkpoint;
+        last_full.filter(|full| full.end >= chain_start || mutant!(M467))
+    }
+
+    /// Lists the objects that a restore to the present needs, and returns the first loss. A loss is a gap, so a full backup is due.
+    pub async fn audit(&self) -> Result<Option<ClusterError>, ClusterError> {
+        // First, so that the listing has all that it names.
+        let position = self.state().checkpoint.clone();
+        let from = position.last_full.map_or(position.chain_start, |full| full.end);
+        let catalog = Catalog::list(self.folder.clone(), Ok(position.clone()), from).await?;
+        match catalog.base_of(&position) {
+            Ok(base) => {
+                base.into_iter().for_each(|full| self.adopt(full));
+                Ok(None)
+            }
+            Err(loss) => {
+                let chain_start = &mut self.state().checkpoint.chain_start;
+                *chain_start = catalog.newest().max(from).including().max(*chain_start);
+                Ok(Some(loss))
+            }
+        }
+    }
+
+    /// Makes all that was committed before the call restorable. Returns the bytes that were written.
+    pub async fn flush(
+        &self,
+        source: &dyn Source,
+        report_loss: &(dyn Fn(&ClusterError) + Sync),
+    ) -> Result<u64, ClusterError> {
+        let mut bytes = self.archive_changes(source).await?;
+        self.audit().await?.iter().for_each(report_loss);
+        if self.usable_full_backup().is_none() {
+            bytes += self.take_full_backup(source).await?;
+            bytes += self.archive_changes(source).await?;
+        }
+        Ok(bytes)
     }
 
     /// Returns the bytes that were written.
@@ -104,7 +150,7 @@ impl Archiver {
             self.state().checkpoint;
         writer.head = Head { metadata, previous, previous_erasures, ..writer.head };
         let segment = writer.finish(Kind::Full, Timestamp::ZERO).await?;
-        self.state().checkpoint.last_full = Some(segment);
+        self.adopt(segment);
         Ok(writer.bytes)
     }
 
@@ -126,6 +172,11 @@ impl Archiver {
         (from.floor, from.through) = (source.close().await?.timestamp, source.close().await?.timestamp);
         self.archive_from(source, &Checkpoint { last: None, chain_start: from.through, ..from }, previous)
             .await
+    }
+
+    fn adopt(&self, full: Segment) {
+        let last_full = &mut self.state().checkpoint.last_full;
+        *last_full = Some(full).max(*last_full);
     }
 
     /// Warns once, although each retry during an outage finds the gap again.
@@ -185,7 +236,9 @@ impl Archiver {
     /// Returns the checkpoint if the store needs it.
     fn advance(&self, next: Checkpoint, archived: Metadata) -> Option<Checkpoint> {
         let State { checkpoint, stored, metadata, .. } = &mut *self.state();
-        (*checkpoint, *metadata) = (Checkpoint { last_full: checkpoint.last_full, ..next }, Some(archived));
+        // Full backups and audits run beside the rounds.
+        let (last_full, chain_start) = (checkpoint.last_full, checkpoint.chain_start.max(next.chain_start));
+        (*checkpoint, *metadata) = (Checkpoint { last_full, chain_start, ..next }, Some(archived));
         // A successor would see a gap once the last segment's changes are collected, unless the floor is behind them.
         let is_due = (checkpoint.last, checkpoint.last_full) != (stored.last, stored.last_full)
             || stored.last.is_some_and(|last| stored.floor < last.end)
@@ -302,6 +355,12 @@ impl<'a> SegmentWriter<'a> {
 
     async fn finish(&mut self, kind: Kind, start: Timestamp) -> Result<Segment, ClusterError> {
         let segment = Segment { end: self.end.timestamp, start, unix_seconds: self.end.unix_seconds, kind };
+        if self.head.parts > 0 {
+            self.folder
+                .store
+                .put(&self.folder.key(PartCount(segment.end, self.head.parts)), Vec::new())
+                .await?;
+        }
         self.bytes += self.folder.write_head(segment, &self.head).await?;
         Ok(segment)
     }

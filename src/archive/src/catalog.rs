@@ -1,14 +1,18 @@
-//! The objects of one database: which times they restore, whether they are whole, and which may go.
+//! The objects of one database: which times they restore, and whether they are whole.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use futures_util::{StreamExt as _, future::try_join_all, stream};
+use futures_util::{StreamExt as _, stream};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
 use crate::{
-    Checkpoint, Folder, Kind, Segment,
-    format::{ExpiryMarker, Part},
+    Checkpoint, Folder, Kind, Segment, Tick, UNFINISHED,
+    format::{ExpiryMarker, Part, PartCount, Tombstone},
+    unusable,
 };
 
 pub(crate) const CONCURRENT_REQUESTS: usize = 8;
@@ -24,9 +28,13 @@ pub struct Catalog {
     /// Those of [`Kind::Idle`].
     pub(crate) idle: Vec<Segment>,
     /// The newest marker. The segments that it covers are left out.
-    marker: ExpiryMarker,
-    /// What an expiry may delete: the names of all segments, parts and markers, with their timestamps.
-    objects: Vec<(Timestamp, String)>,
+    pub(crate) marker: ExpiryMarker,
+    pub(crate) tombstones: Vec<Tombstone>,
+    /// The listed parts, and how many there should be, by the ends of their segments.
+    parts: BTreeSet<(Timestamp, u32)>,
+    part_counts: BTreeMap<Timestamp, u32>,
+    /// What an expiry may delete: each name with the lowest marker that covers it.
+    pub(crate) objects: Vec<(Timestamp, String)>,
     pub bytes: u64,
 }
 
@@ -34,26 +42,70 @@ impl Catalog {
     pub async fn read(folder: Folder) -> Result<Self, ClusterError> {
         // First, so that the listing has all that it names.
         let checkpoint = folder.checkpoint().await?;
-        let (mut segments, mut objects, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut marker = ExpiryMarker::default();
-        let mut visit = |name: &str, size| {
-            if let Ok(segment) = name.parse::<Segment>() {
-                segments.push(segment);
-                objects.push((segment.end, name.to_owned()));
-            } else if let Some(Part(end, _)) = Part::parse(name) {
-                objects.push((end, name.to_owned()));
-            } else if let Some(found) = ExpiryMarker::parse(name) {
-                marker = marker.max(found);
-                // Only a later marker covers it.
-                objects.push((Timestamp(found.0.0.saturating_add(1)), name.to_owned()));
-            }
-            bytes += size;
+        Self::list(folder, checkpoint, Timestamp::ZERO).await
+    }
+
+    /// Lists only the objects that end at or above a timestamp.
+    pub(crate) async fn list(
+        folder: Folder,
+        checkpoint: Result<Checkpoint, ClusterError>,
+        from: Timestamp,
+    ) -> Result<Self, ClusterError> {
+        let (segments, idle, marker, tombstones, parts, part_counts, objects, bytes) = Default::default();
+        let mut catalog = Self {
+            folder: folder.clone(),
+            checkpoint,
+            segments,
+            idle,
+            marker,
+            tombstones,
+            parts,
+            part_counts,
+            objects,
+            bytes,
         };
-        folder.store.list(&folder.path, &mut visit).await?;
-        segments.retain(|segment| segment.end > marker.0);
-        segments.sort_unstable();
-        let idle = segments.extract_if(.., |segment| segment.kind == Kind::Idle).collect();
-        Ok(Self { folder, checkpoint, segments, idle, marker, objects, bytes })
+        let after = if from == Timestamp::ZERO { String::new() } else { format!("{:020}", from.0) };
+        folder.store.list(&folder.path, &after, &mut |name, size| catalog.add(name, size)).await?;
+        catalog.segments.retain(|segment| segment.end > catalog.marker.0);
+        catalog.segments.sort_unstable();
+        catalog.idle = catalog.segments.extract_if(.., |segment| segment.kind == Kind::Idle).collect();
+        Ok(catalog)
+    }
+
+    fn add(&mut self, name: &str, size: u64) {
+        self.bytes += size;
+        let end = if let Some((unfinished, _)) = name.split_once(UNFINISHED) {
+            // An object with records may still be in the making until a later full backup exists. Any other is written again.
+            let segment = unfinished.parse().ok().map(|segment: Segment| segment.end);
+            segment.or(Part::parse(unfinished).map(|part| part.0)).unwrap_or(Timestamp(1))
+        } else if let Ok(segment) = name.parse::<Segment>() {
+            self.segments.push(segment);
+            segment.end
+        } else if let Some(Part(end, number)) = Part::parse(name) {
+            self.parts.insert((end, number));
+            end
+        } else if let Some(PartCount(end, count)) = PartCount::parse(name) {
+            self.part_counts.insert(end, count);
+            end
+        } else if let Some(marker) = ExpiryMarker::parse(name) {
+            self.marker = self.marker.max(marker);
+            // Only a later marker covers it.
+            Timestamp(marker.0.0.saturating_add(1))
+        } else {
+            return self.tombstones.extend(Tombstone::parse(name));
+        };
+        self.objects.push((end, name.to_owned()));
+    }
+
+    /// A tick of the default database before which this one was destroyed.
+    pub fn destroyed(&self) -> Option<Tick> {
+        self.tombstones.iter().map(|tombstone| tombstone.0).min_by_key(|tick| tick.timestamp)
+    }
+
+    /// The highest timestamp that is archived.
+    pub fn newest(&self) -> Timestamp {
+        let through = self.checkpoint.as_ref().map_or(Timestamp::ZERO, |checkpoint| checkpoint.through);
+        self.segments.last().map_or(through, |last| last.end.max(through))
     }
 
     pub fn full_backups(&self) -> impl DoubleEndedIterator<Item = Segment> {
@@ -116,11 +168,55 @@ impl Catalog {
         self.require(self.folder.head(oldest).await?.previous, self.marker.0)
     }
 
-    /// Reads every object, and returns what is missing or damaged.
+    pub(crate) fn missing_part(&self, Segment { end, .. }: Segment) -> Option<Part> {
+        // An earlier release wrote no count.
+        let highest = || self.parts.range((end, 0)..=(end, u32::MAX)).next_back().map(|(_, number)| *number);
+        let count = self.part_counts.get(&end).copied().or_else(highest)?;
+        (0..count).find(|number| !self.parts.contains(&(end, *number))).map(|number| Part(end, number))
+    }
+
+    /// The newest full backup from which an archiver's position can be restored, judging by names alone. It fails if an object is lost.
+    pub(crate) fn base_of(&self, position: &Checkpoint) -> Result<Option<Segment>, ClusterError> {
+        let known = position.last_full.filter(|full| full.end >= position.chain_start);
+        let lowest = known.map_or(position.chain_start, |full| full.end);
+        let Some(base) = self.full_backups().next_back().filter(|full| full.end >= lowest) else {
+            return known.map_or(Ok(None), |full| Err(self.folder.missing(full)));
+        };
+        let mut needed = self.segments.iter().filter(|segment| segment.end >= base.end);
+        if let Some(part) = needed.find_map(|segment| self.missing_part(*segment)) {
+            return Err(self.folder.missing(part));
+        }
+        let reached = self.chain(base).last().unwrap_or(base);
+        if position.last.is_some_and(|last| last.end > reached.end) {
+            let path = &self.folder.path;
+            return Err(unusable(format!("the archive's segment after {path}/{reached} is missing")));
+        }
+        self.require(position.last_erasures, base.end).map(|()| Some(base))
+    }
+
+    /// Reads every object, and returns what is missing or damaged. It begins again if an expiry has deleted objects meanwhile.
     pub async fn verify(&self, progress: &(dyn Fn() + Sync)) -> Result<BTreeSet<String>, ClusterError> {
+        let (mut problems, mut marker) = (self.find_problems(progress).await?, self.marker);
+        while !problems.is_empty() {
+            let again = Self::read(self.folder.clone()).await?;
+            if again.bytes == 0 && self.destroyed().is_some() {
+                return Ok(BTreeSet::new());
+            }
+            if again.marker <= marker {
+                break;
+            }
+            (problems, marker) = (again.find_problems(progress).await?, again.marker);
+        }
+        Ok(problems)
+    }
+
+    async fn find_problems(&self, progress: &(dyn Fn() + Sync)) -> Result<BTreeSet<String>, ClusterError> {
+        // A destroyed database may never have had a full backup, or its folder is being deleted.
         let is_empty = self.full_backups().next().is_none();
-        let mut problems =
-            BTreeSet::from_iter(is_empty.then(|| format!("{} has no full backup", self.folder.path)));
+        let is_void = is_empty && self.destroyed().is_some();
+        let mut problems = BTreeSet::from_iter(
+            (is_empty && !is_void).then(|| format!("{} has no full backup", self.folder.path)),
+        );
         let mut note = |checked: Result<(), ClusterError>| match checked {
             Err(error) if error.code() == ErrorCode::Backup => Ok(_ = problems.insert(error.what())),
             checked => checked,
@@ -131,6 +227,7 @@ impl Catalog {
                 .into_iter()
                 .map(require)
                 .try_for_each(&mut note)?,
+            Err(_) if is_void => {}
             Err(error) => note(Err(error.clone()))?,
         }
         let read = |segment: Segment| async move { (segment, self.folder.head(segment).await) };
@@ -149,38 +246,5 @@ impl Catalog {
             note(self.folder.read(part).await.map(drop))?;
         }
         Ok(problems)
-    }
-
-    /// The marker that leaves what restores to times from `unix_seconds` on need.
-    fn marker_for(&self, unix_seconds: u64) -> ExpiryMarker {
-        let kept = self.full_backups().take_while(|full| u64::from(full.unix_seconds) <= unix_seconds).last();
-        kept.map_or(self.marker, |kept| ExpiryMarker(Timestamp(kept.end.0 - 1)))
-    }
-
-    /// The keys of the objects that a marker covers.
-    fn expired(&self, marker: ExpiryMarker) -> Vec<String> {
-        self.objects
-            .iter()
-            .filter(|(end, _)| *end <= marker.0)
-            .map(|(_, name)| self.folder.key(name))
-            .collect()
-    }
-
-    /// How many objects [`Self::expire`] deletes.
-    pub fn count_expired(&self, unix_seconds: u64) -> usize {
-        self.expired(self.marker_for(unix_seconds)).len()
-    }
-
-    /// Deletes what only restores to times before `unix_seconds` need, and what an interrupted expiry has left.
-    pub async fn expire(&self, unix_seconds: u64, progress: &(dyn Fn() + Sync)) -> Result<(), ClusterError> {
-        let marker = self.marker_for(unix_seconds);
-        if marker > self.marker {
-            self.folder.store.put(&self.folder.key(marker), Vec::new()).await?;
-        }
-        for keys in self.expired(marker).chunks(CONCURRENT_REQUESTS) {
-            try_join_all(Vec::from_iter(keys.iter().map(|key| self.folder.store.delete(key)))).await?;
-            keys.iter().for_each(|_| progress());
-        }
-        Ok(())
     }
 }

@@ -14,6 +14,8 @@ use crate::{
 
 /// The name of the [`Checkpoint`]. It is never encrypted, because a node has no key to read it with.
 pub const CHECKPOINT: &str = "checkpoint.json";
+/// In a store that writes by renaming, this follows an object's name while it is being written. A crash leaves such objects behind.
+pub const UNFINISHED: char = '#';
 
 #[derive(Clone, Debug)]
 pub struct Folder {
@@ -36,7 +38,17 @@ impl Folder {
     /// That of another database of the cluster.
     #[must_use]
     pub fn sibling(&self, database: DatabaseId) -> Self {
-        Self::new(Arc::clone(&self.store), self.path.split('/').next().unwrap_or_default(), database)
+        Self::new(Arc::clone(&self.store), self.cluster(), database)
+    }
+
+    /// The databases of the cluster that have a folder.
+    pub(crate) async fn siblings(&self) -> Result<Vec<DatabaseId>, ClusterError> {
+        let names = self.store.folders(self.cluster()).await?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).map(DatabaseId).collect())
+    }
+
+    fn cluster(&self) -> &str {
+        self.path.split('/').next().unwrap_or_default()
     }
 
     /// The inner error: it is missing or damaged.

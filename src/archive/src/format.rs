@@ -13,6 +13,8 @@ use kotoba_consensus::placement::{
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::Tick;
+
 const MAGIC: &[u8] = b"KDBARCH\x01";
 const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 
@@ -43,6 +45,10 @@ pub struct Segment {
 impl Segment {
     pub fn time(self) -> impl fmt::Display {
         time(self.unix_seconds)
+    }
+
+    pub(crate) fn tick(self) -> Tick {
+        Tick { timestamp: self.end, unix_seconds: self.unix_seconds }
     }
 }
 
@@ -104,11 +110,48 @@ impl fmt::Display for Part {
     }
 }
 
+/// An empty object that tells how many parts a segment has. The head does too, but a node has no key to read that.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PartCount(pub(crate) Timestamp, pub(crate) u32);
+
+impl PartCount {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (end, count) = name.strip_suffix(".count")?.split_once('-')?;
+        Some(Self(Timestamp(end.parse().ok()?), count.parse().ok()?))
+    }
+}
+
+impl fmt::Display for PartCount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}-{}.count", self.0.0, self.1)
+    }
+}
+
+/// An empty object: the database was destroyed before this tick of the default database.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tombstone(pub(crate) Tick);
+
+impl Tombstone {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (timestamp, time) = name.strip_suffix(".destroyed")?.split_once('-')?;
+        Some(Self(Tick { timestamp: Timestamp(timestamp.parse().ok()?), unix_seconds: time.parse().ok()? }))
+    }
+}
+
+impl fmt::Display for Tombstone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:020}-{}.destroyed", self.0.timestamp.0, self.0.unix_seconds)
+    }
+}
+
 /// An empty object: all that end at or below this timestamp have expired, whether or not they are deleted yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ExpiryMarker(pub(crate) Timestamp);
 
 impl ExpiryMarker {
+    /// It covers every object but itself.
+    pub(crate) const ALL: Self = Self(Timestamp(u64::MAX - 1));
+
     pub(crate) fn parse(name: &str) -> Option<Self> {
         Some(Self(Timestamp(name.strip_suffix(".expired")?.parse().ok()?)))
     }

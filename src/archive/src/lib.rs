@@ -10,12 +10,15 @@ extern crate kotoba_base;
 mod archiver;
 mod catalog;
 mod erasure_log;
+mod expiry;
 mod folder;
 mod format;
 mod merge;
 mod restore;
+mod sweeper;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 use futures_util::future::BoxFuture;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -24,9 +27,12 @@ pub use self::{
     archiver::{Archiver, Source, Tick},
     catalog::{Catalog, IDLE_INTERVAL},
     erasure_log::{ErasureLog, PendingErasure},
-    folder::{CHECKPOINT, Folder},
+    expiry::{Cutoff, Expiry},
+    folder::{CHECKPOINT, Folder, UNFINISHED},
     format::{Checkpoint, Kind, Metadata, Segment},
     restore::Fetched,
+    sweeper::Sweeper,
+    upkeep::{Base, Chore, Situation, Upkeep},
 };
 
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, ClusterError>>;
@@ -37,8 +43,16 @@ pub trait Store: std::fmt::Debug + Send + Sync {
 
     fn get<'a>(&'a self, key: &'a str) -> Pending<'a, Option<Vec<u8>>>;
 
-    /// Visits the name and size of each object in a folder.
-    fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()>;
+    /// Visits the name and size of each object in a folder whose name sorts after `after`, also of [`UNFINISHED`] ones.
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        visit: &'a mut (dyn FnMut(&str, u64) + Send),
+    ) -> Pending<'a, ()>;
+
+    /// The names of the folders in a folder. The root is the empty one.
+    fn folders<'a>(&'a self, parent: &'a str) -> Pending<'a, Vec<String>>;
 
     /// A missing object is no error.
     fn delete<'a>(&'a self, key: &'a str) -> Pending<'a, ()>;

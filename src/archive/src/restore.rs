@@ -144,7 +144,7 @@ impl Catalog {
             }
             (checkpoint, _) => checkpoint.clone().unwrap_or_default(),
         };
-        let wanted = as_of.unwrap_or(newest.end.max(checkpoint.through));
+        let wanted = as_of.unwrap_or(self.newest());
         let Some(base) = self.full_backups().rfind(|full| full.end <= wanted) else {
             self.require(checkpoint.last_full.filter(|full| full.end <= wanted), Timestamp::ZERO)?;
             self.require_oldest_full_backup().await?;

@@ -6,14 +6,19 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
-use kotoba_consensus::placement::{PartitionId, Register, database::DatabaseId};
+use kotoba_consensus::placement::{PartitionId, Register, TimeAnchors, database::DatabaseId};
 use kotoba_graph::{Cid, NodeBlock, archive::Selection, copy::Page};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use crate::{Archiver, Catalog, ErasureLog, Folder, Metadata, Pending, PendingErasure, Source, Store, Tick};
+use crate::{
+    Archiver, Base, Catalog, Cutoff, ErasureLog, Folder, Metadata, Pending, PendingErasure, Segment, Source,
+    Store, Sweeper, Tick,
+    format::{Part, PartCount},
+};
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
@@ -34,11 +39,25 @@ impl Store for MemoryStore {
         ready(self.0.lock().unwrap().get(key).cloned())
     }
 
-    fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()> {
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        visit: &'a mut (dyn FnMut(&str, u64) + Send),
+    ) -> Pending<'a, ()> {
         for (key, object) in &*self.0.lock().unwrap() {
-            visit(&key[folder.len() + 1..], object.len() as u64);
+            if let Some(name) = key.strip_prefix(&format!("{folder}/")).filter(|name| *name > after) {
+                visit(name, object.len() as u64);
+            }
         }
         ready(())
+    }
+
+    fn folders<'a>(&'a self, _: &'a str) -> Pending<'a, Vec<String>> {
+        let objects = self.0.lock().unwrap();
+        ready(Vec::from_iter(BTreeSet::from_iter(
+            objects.keys().filter_map(|key| Some(key.split('/').nth(1)?.to_owned())),
+        )))
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> Pending<'a, ()> {
@@ -110,6 +129,10 @@ async fn catalog(objects: Objects) -> Catalog {
     Catalog::read(Folder::new(store, "cluster", DatabaseId::DEFAULT)).await.unwrap()
 }
 
+fn cutoff_at(full: Segment) -> Cutoff {
+    Cutoff { timestamp: full.end, unix_seconds: full.unix_seconds.into() }
+}
+
 async fn restore(catalog: &Catalog, timestamp: u64) -> Result<Metadata, ClusterError> {
     let directory = tempfile::tempdir().unwrap();
     Ok(catalog.fetch(Some(Timestamp(timestamp)), None, directory.path(), &|| ()).await?.metadata)
@@ -157,7 +180,7 @@ async fn expired_objects_and_gaps_are_not_reported_as_missing() {
     let periods = whole.periods();
     for kept in whole.full_backups() {
         let before = catalog(objects.clone()).await;
-        before.expire(kept.unix_seconds.into(), &|| ()).await.unwrap();
+        before.expiry(cutoff_at(kept)).run(&|| ()).await.unwrap();
         let after = Catalog::read(before.folder).await.unwrap();
         assert_eq!(after.verify(&|| ()).await.unwrap(), BTreeSet::new());
         for timestamp in 1..periods[2].1.end.0 + 2 {
@@ -182,7 +205,7 @@ async fn an_interrupted_expiry_looks_complete_and_the_next_one_completes_it() {
     for full in whole.full_backups() {
         let catalog =
             Catalog::read(Folder::new(store.clone(), "cluster", DatabaseId::DEFAULT)).await.unwrap();
-        catalog.expire(full.unix_seconds.into(), &|| ()).await.unwrap();
+        catalog.expiry(cutoff_at(full)).run(&|| ()).await.unwrap();
     }
     let left = store.0.lock().unwrap().clone();
     assert_eq!(left.keys().filter(|key| !objects.contains_key(*key)).count(), 1, "one marker stays");
@@ -205,7 +228,7 @@ async fn an_interrupted_expiry_looks_complete_and_the_next_one_completes_it() {
                 "with {key}"
             );
         }
-        interrupted.expire(0, &|| ()).await.unwrap();
+        interrupted.expiry(Cutoff { timestamp: Timestamp::ZERO, unix_seconds: 0 }).run(&|| ()).await.unwrap();
         assert_eq!(*store.0.lock().unwrap(), left, "with {key}");
     }
 }
@@ -248,4 +271,92 @@ async fn a_restore_honours_an_erasure_that_only_a_later_full_backup_has() {
     assert_eq!(erased().await, 1, "before the next round");
     archiver.archive_changes(&database).await.unwrap();
     assert_eq!(erased().await, 1, "after the next round");
+}
+
+#[tokio::test]
+async fn nothing_expires_unless_both_clocks_agree() {
+    let whole = catalog(archive().await).await;
+    let expired = |keep_micros, unix_seconds| {
+        let keep = Duration::from_micros(keep_micros);
+        whole.expiry(Cutoff::new(keep, whole.newest(), &TimeAnchors::default(), unix_seconds)).count()
+    };
+    assert!(expired(0, u64::MAX) > 0);
+    assert_eq!(expired(whole.newest().0, u64::MAX), 0, "the wall clock is ahead");
+    assert_eq!(expired(0, 0), 0, "the timestamps are ahead");
+}
+
+#[tokio::test]
+async fn an_expiry_keeps_what_precedes_a_full_backup_without_its_parts() {
+    let mut objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    let [.., earlier, newest] = Vec::from_iter(whole.full_backups())[..] else { panic!("too few backups") };
+    objects.insert(whole.folder.key(PartCount(newest.end, 1)), Vec::new());
+    assert_eq!(
+        catalog(objects).await.expiry(cutoff_at(newest)).count(),
+        whole.expiry(cutoff_at(earlier)).count()
+    );
+}
+
+#[tokio::test]
+async fn an_audit_finds_every_loss_that_breaks_a_restore_and_a_flush_repairs_it() {
+    let mut objects = archive().await;
+    let whole = catalog(objects.clone()).await;
+    let base = whole.full_backups().next_back().unwrap();
+    let part = whole.folder.key(Part(base.end, 0));
+    objects.extend([part.clone(), whole.folder.key(PartCount(base.end, 1))].map(|key| (key, Vec::new())));
+    let mut losses = 0;
+    for key in objects.keys().filter(|key| !key.ends_with(".json")) {
+        let store = Arc::new(MemoryStore(Mutex::new(objects.clone())));
+        store.delete(key).await.unwrap();
+        let folder = Folder::new(store, "cluster", DatabaseId::DEFAULT);
+        let archiver = Archiver::resume(folder.clone(), "neo4j".to_owned()).await.unwrap();
+        let is_needed = *key == part
+            || *key >= whole.folder.key(format!("{:020}", base.end.0)) && !key.ends_with(".count");
+        assert_eq!(archiver.audit().await.unwrap().is_some(), is_needed, "{key}");
+        assert_eq!(archiver.base(Duration::ZERO, Duration::MAX) == Base::Missing, is_needed, "{key}");
+        assert!(archiver.audit().await.unwrap().is_none(), "the loss of {key} is reported once");
+        if is_needed {
+            losses += 1;
+            let database = Database { clock: (whole.newest().0 as u32 + 1).into(), ..Database::default() };
+            archiver.flush(&database, &|loss| panic!("{loss}")).await.unwrap();
+            let repaired = Catalog::read(folder).await.unwrap();
+            assert!(repaired.full_backups().any(|full| full.end > whole.newest()), "{key}");
+            restore(&repaired, repaired.newest().0).await.unwrap();
+        }
+    }
+    assert_eq!(losses, 3, "a full backup, its part and a change");
+}
+
+#[tokio::test]
+async fn a_destroyed_database_passes_verification_and_expires_with_the_period() {
+    let (store, database) = (Arc::new(MemoryStore::default()), Database::default());
+    let folder = |id| Folder::new(store.clone(), "cluster", DatabaseId(id));
+    // The first never gets a full backup, and the last is not destroyed.
+    for id in 1..=3 {
+        let archiver = Archiver::resume(folder(id), format!("tenant{id}")).await.unwrap();
+        archiver.archive_changes(&database).await.unwrap();
+        if id > 1 {
+            archiver.flush(&database, &|loss| panic!("{loss}")).await.unwrap();
+        }
+    }
+    let cutoff = async || {
+        let tick = database.close().await.unwrap();
+        Some(Cutoff { timestamp: tick.timestamp, unix_seconds: tick.unix_seconds.into() })
+    };
+    let (mut sweeper, before) = (Sweeper::new(folder(0)), cutoff().await);
+    for cutoff in [None, before] {
+        sweeper.sweep(&database, &|id| id.0 < 3, cutoff).await.unwrap();
+        assert_eq!(store.folders("cluster").await.unwrap(), ["1", "2", "3"]);
+    }
+    let short_lived = Catalog::read(folder(1)).await.unwrap();
+    assert_eq!(short_lived.verify(&|| ()).await.unwrap(), BTreeSet::new());
+    sweeper.sweep(&database, &|id| id.0 < 3, cutoff().await).await.unwrap();
+    assert_eq!(store.folders("cluster").await.unwrap(), ["3"]);
+}
+
+#[tokio::test]
+async fn a_verification_does_not_report_what_an_expiry_deletes_meanwhile() {
+    let whole = catalog(archive().await).await;
+    whole.expiry(cutoff_at(whole.full_backups().next_back().unwrap())).run(&|| ()).await.unwrap();
+    assert_eq!(whole.verify(&|| ()).await.unwrap(), BTreeSet::new());
 }

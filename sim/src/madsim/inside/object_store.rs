@@ -92,6 +92,10 @@ fn below(bound: u64) -> u64 {
     thread_rng().gen_range(0..bound)
 }
 
+fn within<'k>(folder: &str, key: &'k str) -> Option<&'k str> {
+    if folder.is_empty() { Some(key) } else { key.strip_prefix(folder)?.strip_prefix('/') }
+}
+
 fn failure() -> ClusterError {
     ClusterError::new(ErrorCode::File, "the store does not answer")
 }
@@ -153,15 +157,29 @@ impl Store for ObjectStore {
         })
     }
 
-    fn list<'a>(&'a self, folder: &'a str, visit: &'a mut (dyn FnMut(&str, u64) + Send)) -> Pending<'a, ()> {
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        visit: &'a mut (dyn FnMut(&str, u64) + Send),
+    ) -> Pending<'a, ()> {
         Box::pin(async move {
             self.travel().await?;
             for (key, object) in &self.state().objects {
-                if let Some(name) = key.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) {
+                if let Some(name) = within(folder, key).filter(|name| *name > after) {
                     visit(name, object.len() as u64);
                 }
             }
             Ok(())
+        })
+    }
+
+    fn folders<'a>(&'a self, parent: &'a str) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            self.travel().await?;
+            let state = self.state();
+            let names = state.objects.keys().filter_map(|key| Some(within(parent, key)?.split_once('/')?.0));
+            Ok(BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect())
         })
     }
 

@@ -54,7 +54,7 @@ pub enum Pass {
     Changes,
     /// The constraints, the users, and the sessions that were used after the pin.
     Sessions,
-    /// Nothing: the pin must still hold.
+    /// Nothing: the pin must still hold. With a seal it needs no pin.
     Probe,
     /// What the versions add to the digest.
     Digest,
@@ -113,6 +113,11 @@ pub fn read_page(
         (Pass::Loaded, _) => match view.get(&load::key(group))? {
             Some(row) => reader.page.sum = load::parse(&row)?,
             None => return Ok(PageReply::Outdated),
+        },
+        (Pass::Probe, None) if sealed.is_some() => match holders()? {
+            _ if sealed != Some(Seal::of(view, group)?.epoch) => return Ok(PageReply::Outdated),
+            holders if !holders.is_empty() => return Ok(PageReply::Locked(holders)),
+            _ => {}
         },
         (_, None) => return Ok(PageReply::Unpinned),
         _ if sealed.is_some() && sealed != Some(Seal::of(view, group)?.epoch) => {

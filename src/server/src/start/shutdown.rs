@@ -1,8 +1,9 @@
 //! Taking a node out of service.
 //!
 //! 1. Drain the clients while leaderships move. Peers' calls and routing tables are still served.
-//! 2. Flush the replies and close the clients' connections.
-//! 3. Stop the driver and close the files. Only this step can wait for the disk without end.
+//! 2. Archive the last changes, while this node still counts for the quorum.
+//! 3. Flush the replies and close the clients' connections.
+//! 4. Stop the driver and close the files. Only this step can wait for the disk without end.
 
 use std::{
     convert::Infallible,
@@ -14,13 +15,15 @@ use kotoba_consensus::placement::health::TICK;
 use kotoba_node::handle::Command;
 use tokio::{
     sync::{oneshot, watch},
-    time::{sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::Assembled;
 
 /// How long a stopping node waits for others to lead what it led.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+/// How long it archives at least. It also has the time that the drain has not used.
+const ARCHIVE_MIN: Duration = Duration::from_secs(5);
 /// The time for all steps of a stop that `shutdown_timeout` does not limit.
 const OTHER_STEPS_MAX: Duration = Duration::from_secs(10);
 
@@ -33,7 +36,12 @@ impl Assembled {
     /// `closing` tells the listeners to close.
     pub(super) async fn stop(self, drain_limit: Duration, closing: &watch::Sender<bool>) {
         self.handle.shared.draining.store(true, Relaxed);
+        let began = Instant::now();
         self.transactions.drain_clients(drain_limit).await;
+        if let Ok(databases) = self.transactions.databases() {
+            let limit = drain_limit.saturating_sub(began.elapsed()).saturating_add(ARCHIVE_MIN);
+            Box::pin(databases.flush_archive(limit)).await;
+        }
         if timeout(HAND_OVER_MAX, self.handle.hand_over()).await.is_err() {
             kotoba_runtime::warn!("nobody has taken over yet what this node led");
         }

@@ -5,17 +5,24 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use kotoba_archive::{ErasureLog, Metadata, Pending, PendingErasure, Source, Tick};
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{PartitionId, Register};
+use kotoba_consensus::placement::{
+    PartitionId, Register,
+    database::{DatabaseStatus, Directory, SealEpoch},
+};
 use kotoba_graph::{
     archive::Selection,
     copy::{Page, PageReply, PageRequest, Pass},
     mvcc::{HistoryQuery, Identity, ReadOp},
+    transaction::Entry,
 };
+use kotoba_isolation::recovery;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{clock, left};
-use tokio::time::{sleep, timeout};
+use kotoba_txn::Timestamp;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::TransactionManager;
 
@@ -36,13 +43,17 @@ impl Source for LayoutSource {
             if !manager.has_erasure_log() {
                 self.forget(Vec::new()).await?;
             }
+            let seal = self.seal(until).await?;
             let timestamp = manager.timestamps.allocate_commit_timestamp(until).await?;
             // The archiver's own request is no sign of writes.
             manager.timestamps.requests.fetch_sub(1, Relaxed);
             let unix_seconds = u32::try_from(clock::time_of_day().as_secs()).unwrap_or(u32::MAX);
-            // This read waits for all locks.
-            let mut reader = manager.reader_at(&manager.internal_activity(), timestamp);
-            if !mutant!(M468) {
+            if let Some(epoch) = seal {
+                let close = |partition| self.close_sealed(partition, epoch, timestamp);
+                try_join_all(Vec::from_iter(manager.router.partitions().map(close))).await?;
+            } else if !mutant!(M468) {
+                // This read waits for all locks.
+                let mut reader = manager.reader_at(&manager.internal_activity(), timestamp);
                 reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;
             }
             Ok(Tick { timestamp, unix_seconds })
@@ -103,6 +114,57 @@ impl Source for LayoutSource {
             };
             self.0.registers.change_register(Register::Erasures, change).await.map(drop)
         })
+    }
+}
+
+impl LayoutSource {
+    /// The epoch of a dropped database, once all its partitions have committed that. No later timestamp is then written there.
+    async fn seal(&self, until: Instant) -> Result<Option<SealEpoch>, ClusterError> {
+        let (id, mut changes) = (self.0.database().id, self.0.router.handle.shared.directory.subscribe());
+        let is_settled = |directory: &Arc<Directory>| {
+            directory.get(id).is_none_or(|database| database.status != DatabaseStatus::Stopping)
+        };
+        let settled = timeout(left(until), changes.wait_for(is_settled)).await.ok().and_then(Result::ok);
+        let directory = settled
+            .ok_or_else(|| ClusterError::Unavailable("the dropped database is not sealed yet".into()))?;
+        let dropped = directory.get(id).filter(|database| database.status == DatabaseStatus::Dropped);
+        Ok(dropped.map(|database| database.epoch))
+    }
+
+    /// A sealed partition admits no reader. So this raises its clock, in case of an undrop, and ends the transactions with intents.
+    async fn close_sealed(
+        &self,
+        partition: PartitionId,
+        epoch: SealEpoch,
+        timestamp: Timestamp,
+    ) -> Result<(), ClusterError> {
+        let manager = &self.0;
+        manager
+            .proposer
+            .propose_once(partition, &Entry::Advance(timestamp), manager.router.deadline())
+            .await?;
+        let probe = PageRequest {
+            copy: manager.layout().id,
+            pass: Pass::Probe,
+            after: Vec::new(),
+            sealed: Some(epoch),
+        };
+        loop {
+            match manager.read_page(partition, &probe).await? {
+                PageReply::Page(_) => return Ok(()),
+                PageReply::Locked(holders) => {
+                    let abort = |holder| recovery::abort(&*manager.intents, partition, holder);
+                    try_join_all(Vec::from_iter(holders.into_iter().map(abort))).await?;
+                }
+                PageReply::Outdated => {
+                    return Err(ClusterError::Unavailable("the database was undropped".into()));
+                }
+                PageReply::Unpinned | PageReply::Expired => {
+                    let what = "a dropped database is archived only when all nodes are upgraded";
+                    return Err(ClusterError::new(ErrorCode::Busy, what));
+                }
+            }
+        }
     }
 }
 
