@@ -3,11 +3,11 @@
 use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
-use kotoba_archive::Folder;
+use kotoba_archive::{Folder, Store as _};
 use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-use super::{keys::Keys, store::Bucket};
+use super::{keys::Keys, store::Archive};
 
 #[derive(Debug, Args)]
 pub(crate) struct LocationArgs {
@@ -53,18 +53,16 @@ impl LocationArgs {
     }
 
     async fn find(&self, wanted: Option<&str>) -> Result<Vec<ArchivedDatabase>, ClusterError> {
-        let (bucket, mut found) = (
-            Arc::new(Bucket::open(&self.url, Keys::for_reading(self.identity_file.as_deref())?)?),
+        let (store, mut found) = (
+            Arc::new(Archive::open(&self.url, Keys::for_reading(self.identity_file.as_deref())?)?),
             Vec::new(),
         );
-        for cluster in bucket.subfolders("").await? {
+        for cluster in store.folders("").await? {
             if !cluster.starts_with(self.cluster.as_deref().unwrap_or_default()) || cluster == "lost+found" {
                 continue;
             }
-            for id in
-                bucket.subfolders(&cluster).await?.iter().filter_map(|id| id.parse().ok()).map(DatabaseId)
-            {
-                let (folder, by_id) = (Folder::new(bucket.clone(), &cluster, id), format!("#{}", id.0));
+            for id in store.folders(&cluster).await?.iter().filter_map(|id| id.parse().ok()).map(DatabaseId) {
+                let (folder, by_id) = (Folder::new(store.clone(), &cluster, id), format!("#{}", id.0));
                 let name = match id.is_default() {
                     true => DEFAULT_NAME.to_owned(),
                     false => folder

@@ -1,5 +1,8 @@
 //! `archive`: lists, verifies, expires and restores continuous backups. It needs no cluster.
 
+mod aws;
+mod bucket;
+mod directory;
 mod keys;
 mod location;
 mod restore;
@@ -12,7 +15,8 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use kotoba_archive::{Catalog, Segment};
+use kotoba_archive::{Catalog, Cutoff, Segment};
+use kotoba_consensus::placement::{TimeAnchors, database::DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::clock;
 use serde_json::json;
@@ -32,7 +36,7 @@ pub(crate) enum ArchiveCommand {
     List(InspectArgs),
     /// Reads every object, and names those that are missing or damaged.
     Verify(InspectArgs),
-    /// Deletes old backups. The newest full backup of each database always stays.
+    /// Deletes old backups. The newest full backup of a database stays, unless that is destroyed.
     Expire(ExpireArgs),
     /// Writes an ordinary backup of one database, for `load` or `restore`.
     Fetch(restore::FetchArgs),
@@ -87,6 +91,7 @@ async fn list(args: InspectArgs) -> Result<(), ClusterError> {
         let as_json = |(timestamp, time)| json!({ "timestamp": timestamp, "time": time });
         listed.push(json!({
             "cluster": cluster, "id": id, "database": name, "bytes": catalog.bytes,
+            "destroyed": catalog.destroyed().is_some(),
             "periods": Vec::from_iter(periods.into_iter().map(|(from, to)| json!({ "from": as_json(from), "to": as_json(to) }))),
             "full_backups": Vec::from_iter(catalog.full_backups().map(point).map(as_json)),
         }));
@@ -119,14 +124,23 @@ async fn verify(args: InspectArgs) -> Result<(), ClusterError> {
 }
 
 async fn expire(args: ExpireArgs) -> Result<(), ClusterError> {
-    let (oldest, mut count) = (clock::time_of_day().saturating_sub(args.keep.into()).as_secs(), 0);
+    // The anchors may be encrypted. Without them skipped timestamps count as time, but the wall clock must agree too.
+    let cutoff = |issued| {
+        Cutoff::new(args.keep.into(), issued, &TimeAnchors::default(), clock::time_of_day().as_secs())
+    };
+    let mut count = 0;
     for ArchivedDatabase { name, folder, .. } in args.location.all().await? {
         let catalog = Catalog::read(folder).await?;
-        let expired = catalog.count_expired(oldest);
-        count += expired;
+        let mut whole = None;
+        if catalog.destroyed().is_some() {
+            let default = catalog.folder.sibling(DatabaseId::DEFAULT).checkpoint().await?;
+            whole = default.ok().and_then(|default| catalog.final_expiry(cutoff(default.through)));
+        }
+        let expiry = whole.unwrap_or_else(|| catalog.expiry(cutoff(catalog.newest())));
+        count += expiry.count();
         if !args.dry_run {
-            let progress = Progress::new(name, expired as u64);
-            catalog.expire(oldest, &|| progress.one_more()).await?;
+            let progress = Progress::new(name, expiry.count() as u64);
+            expiry.run(&|| progress.one_more()).await?;
         }
     }
     let text = || format!("{count} objects {} deleted", if args.dry_run { "would be" } else { "are" });
