@@ -12,12 +12,12 @@ groups:
           summary: "no node of {{ $labels.job }} answers, or they have formed no cluster yet"
           next: "Do they run, and does Prometheus reach them? /readyz says what a node waits for."
       - alert: KotobaLeaderless
-        expr: max by (job) (kotoba_partition_leaderless) > 0
+        expr: max by (job) ({__name__=~"kotoba_(partition|database_replicas)_leaderless"}) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} groups of {{ $labels.job }} have no leader: the quorum is lost, or a node is cut off"
-          next: "Are a majority of nodes up and connected? `kotoba-cluster status` names the nodes and the partitions."
+          next: "Are a majority of nodes up and connected? `kotoba-cluster status` names the nodes and the partitions, with --database those of a further database."
       - alert: KotobaNodeDown
         expr: >
           up{job=~"kotoba.*"} == 0
@@ -34,7 +34,9 @@ groups:
           summary: "replicas of {{ $labels.job }} held different states"
           next: "This must never happen: docs/errors/KDB-0040.md. Where a majority agrees, the others are replaced automatically. Check memory and disk."
       - alert: KotobaReplicaFaulted
-        expr: kotoba_partition_faulted > 0 unless increase(kotoba_partition_differed_total[1h]) > 0
+        expr: >
+          sum without () ({__name__=~"kotoba_(partition|database_replicas)_faulted"}) > 0
+          unless increase(kotoba_partition_differed_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are out of service"
@@ -94,6 +96,27 @@ groups:
         annotations:
           summary: "only some nodes of {{ $labels.job }} have an archive"
           next: "A database is not archived while one of the others leads it. Give all nodes the same --archive."
+      - alert: KotobaArchiveLostObjects
+        expr: max by (job) (kotoba_archive_objects_lost) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "the archive of {{ $labels.job }} has lost an object, so some times cannot be restored"
+          next: "The cluster takes a new full backup. Run `kotoba-cluster archive verify`, and find out what deletes objects, such as a lifecycle rule."
+      - alert: KotobaArchiveNotExpiring
+        # A store that is down has its own alert.
+        expr: >
+          max by (job) (kotoba_archive_expiry_overdue_seconds) > 3600
+          unless on (job) max by (job) (max_over_time(kotoba_archive_lag_seconds[1h])) > 120
+        labels: { severity: warning }
+        annotations:
+          summary: "expired backups of {{ $labels.job }} are not deleted, and they may have erased data"
+          next: "`kotoba-cluster status` shows the store's error. The nodes must be allowed to list and delete there."
+      - alert: KotobaConstraintViolated
+        expr: kotoba_constraints_violated > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "the restored data of {{ $value }} databases violates a constraint"
+          next: "The log of {{ $labels.instance }} names the violation. Correct the data, or drop the constraint."
       - alert: KotobaLogLinesDropped
         expr: increase(kotoba_log_lines_dropped_total[10m]) > 0
         labels: { severity: warning }
@@ -108,7 +131,9 @@ groups:
             alertname=~"Kotoba(ClusterDown|Leaderless|NodeDown|NodeSick|LinkBroken|ReplicasDiffer|ReplicaFaulted|DiskFull|DiskSlow)", alertstate="firing"
           }[10m]))
       - alert: KotobaFollowerBehind
-        expr: max by (job, node) (kotoba_raft_follower_lag_entries) > 10000 unless on (job) job:kotoba_causes:count
+        expr: >
+          max by (job, node) ({__name__=~"kotoba_(raft|database)_follower_lag_entries"}) > 10000
+          unless on (job) job:kotoba_causes:count
         for: 6m
         labels: { severity: warning }
         annotations:

@@ -157,6 +157,66 @@ tests:
       - expr: *fired
         eval_time: 1h
         exp_samples: [{ labels: '{alertname="KotobaArchiveBehind"}', value: 1 }]
+  - name: the archive's store is unreachable for hours
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_archive_lag_seconds{job="kotoba", instance="a"}', values: 0+60x120 }
+      - { series: 'kotoba_archive_expiry_overdue_seconds{job="kotoba", instance="a"}', values: 0+60x120 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 2h
+        exp_samples: [{ labels: '{alertname="KotobaArchiveBehind"}', value: 1 }]
+  - name: the archive's store refuses deletions
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_archive_lag_seconds{job="kotoba", instance="a"}', values: 0x120 }
+      - { series: 'kotoba_archive_expiry_overdue_seconds{job="kotoba", instance="a"}', values: 0+60x120 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 2h
+        exp_samples: [{ labels: '{alertname="KotobaArchiveNotExpiring"}', value: 1 }]
+  - name: the archive has lost an object
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_archive_objects_lost{job="kotoba", instance="a"}', values: 0x10 1x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaArchiveLostObjects"}', value: 1 }]
+  - name: restored data violates a constraint
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_constraints_violated{job="kotoba", instance="a"}', values: 0x10 1x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaConstraintViolated"}', value: 1 }]
+  - name: a further database has no leader
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_partition_leaderless{job="kotoba", instance="a"}', values: 0x60 }
+      - { series: 'kotoba_database_replicas_leaderless{job="kotoba", instance="a"}', values: 0x10 2x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaLeaderless"}', value: 1 }]
+  - name: a replica of a further database is out of service
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_partition_faulted{job="kotoba", instance="a"}', values: 0x60 }
+      - { series: 'kotoba_database_replicas_faulted{job="kotoba", instance="a"}', values: 0x10 1x50 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaReplicaFaulted"}', value: 1 }]
+  - name: a follower lags in a further database
+    interval: 1m
+    input_series:
+      - { series: 'kotoba_database_follower_lag_entries{job="kotoba", instance="a", node="c"}', values: 0+9000x60 }
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 1h
+        exp_samples: [{ labels: '{alertname="KotobaFollowerBehind"}', value: 1 }]
   - name: a node has no archive
     interval: 1m
     input_series:

@@ -9,8 +9,10 @@ use std::{
 use futures_util::future::join_all;
 
 use crate::{
+    archive::until,
     bolt::Driver,
     harness::{Cluster, WAIT_TIMEOUT, eventually},
+    history,
     transfers::rows,
 };
 
@@ -164,5 +166,27 @@ async fn a_certificate_reports_its_expiry() {
     cluster.until_serving().await;
     let (_, text) = scrape(&cluster.nodes[0].address);
     assert_eq!(series(&text)[format!("{EXPIRY}{{certificate=\"bolt\"}}").as_str()], 4_102_444_800.0);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pending_erasure_and_a_lost_quorum_show_for_any_database() {
+    let (mut cluster, client) = history::start(1).await;
+    cluster.until_raised().await;
+    let address = cluster.nodes[0].address.clone();
+    let value = |name: &str| series(&scrape(&address).1)[name];
+    history::rows(&client, "CREATE DATABASE acme").await;
+    let acme = client.database("acme").await.unwrap();
+    history::rows(&acme, "CREATE (:Person)").await;
+    // The former partitions are kept for a minute, and have the erased node.
+    history::rows(&client, "ALTER DATABASE acme SET OPTION partitions 2").await;
+    assert_eq!(value("kotoba_erasure_pending"), 0.0);
+    let erase = "MATCH (p:Person) CALL db.erase(p, {wait: duration('PT0S')}) YIELD nodes RETURN nodes";
+    history::rows(&acme, erase).await;
+    until("pending erasure", || value("kotoba_erasure_pending") == 1.0).await;
+
+    until("leaders", || value("kotoba_database_replicas_leaderless") == 0.0).await;
+    (1..3).for_each(|node| cluster.kill(node));
+    until("replicas without a leader", || value("kotoba_database_replicas_leaderless") >= 3.0).await;
     cluster.finish();
 }

@@ -4,21 +4,26 @@
 //! somebody asks ([`Sight`]). `docs/reference/metrics.md` names them all.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use futures_util::future::join_all;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     placement::{MetaState, PartitionId, health::HealthView},
     raft::{GroupId, PeerId, RoleKind},
 };
 use kotoba_graph::history::Usage;
-use kotoba_node::{handle::status::GroupStatus, peers::PeerCounters};
+use kotoba_node::{
+    handle::{NodeHandle, status::GroupStatus},
+    peers::PeerCounters,
+};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, process, tasks};
-use kotoba_session::ArchiveStatus;
+use kotoba_session::{ArchiveStatus, Databases};
 use kotoba_storage::graph_store::StoreFigures;
 use prometheus_client::{
     collector::Collector,
@@ -47,7 +52,9 @@ struct Sight {
     disk_full: bool,
     queued: (usize, usize),
     databases: usize,
-    failed_in_databases: usize,
+    /// The replicas of all layouts but the one that `groups` has.
+    other_groups: Vec<GroupStatus>,
+    violated_constraints: usize,
     log_bytes: u64,
     log_segments: u64,
     store: StoreFigures,
@@ -61,12 +68,12 @@ struct Sight {
 
 impl Sight {
     async fn of(
-        Serving { router, queue, transactions, usage, databases, logs, .. }: &Serving,
+        Serving { router, queue, usage, databases, logs, .. }: &Serving,
     ) -> Result<Self, ClusterError> {
         let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
         let (shared, routing) = (&router.handle.shared, &router.routing);
-        let history = usage.get(router).await;
+        let (history, other_groups) = (usage.get(router).await, other_groups(&router.handle).await);
         Ok(Self {
             own: shared.peer,
             meta: routing.meta(),
@@ -81,7 +88,8 @@ impl Sight {
                 .iter()
                 .filter(|(_, database)| !database.epoch.is_sealed())
                 .count(),
-            failed_in_databases: router.handle.failed_in_other_databases().len(),
+            other_groups,
+            violated_constraints: databases.with_violated_constraints().len(),
             log_bytes: shared.log.bytes.load(Relaxed),
             log_segments: shared.log.newest_segment.load(Relaxed) - shared.log.oldest_segment.load(Relaxed)
                 + 1,
@@ -91,7 +99,7 @@ impl Sight {
             archive: databases.archive_status(),
             is_warming_up: databases.warm_up.is_running(),
             dropped_lines: logs.dropped(),
-            is_erasure_pending: transactions.scrubbed() < transactions.retention()?.erased,
+            is_erasure_pending: is_erasure_pending(databases)?,
         })
     }
 
@@ -99,10 +107,64 @@ impl Sight {
         self.meta.members.get(&peer).map_or_else(|| peer.0.to_string(), |member| member.node.0.clone())
     }
 
+    /// They are summed up, because a scrape needs no password and a cluster may have thousands.
+    fn encode_other_databases(&self, figures: &mut Figures<'_>) -> fmt::Result {
+        figures.gauge(
+            "database_replicas_faulted",
+            "Replicas of databases other than neo4j that are out of service",
+            self.other_groups.iter().filter(|group| group.fault.is_some()).count(),
+        )?;
+        figures.gauge(
+            "database_replicas_leaderless",
+            "Sound replicas of databases other than neo4j that know no leader",
+            self.other_groups.iter().filter(|group| is_leaderless(group)).count(),
+        )?;
+        let others = self.meta.active().map(|(peer, _)| peer).filter(|peer| *peer != self.own);
+        let mut lags = BTreeMap::from_iter(others.map(|peer| (peer, 0)));
+        for (peer, lag) in self.other_groups.iter().flat_map(|group| &group.follower_lags) {
+            lags.entry(*peer).and_modify(|largest| *largest = (*lag).max(*largest));
+        }
+        figures.family(
+            MetricType::Gauge,
+            "database_follower_lag_entries",
+            "The most entries that a follower lacks in a group of those databases that this node leads",
+            lags.into_iter().map(|(peer, lag)| (vec![("node", self.node(peer))], lag)),
+        )
+    }
+
     /// A figure of each group that this node has a replica of.
     fn groups(&self, value: impl Fn(&GroupStatus) -> u64) -> impl Iterator<Item = (Vec<Pair>, u64)> {
         self.groups.iter().map(move |group| (vec![("group", label_of(group.group))], value(group)))
     }
+}
+
+async fn other_groups(handle: &NodeHandle) -> Vec<GroupStatus> {
+    let directory = handle.shared.directory();
+    // The control group of `neo4j` is the meta group, which its other layouts would list again.
+    let layouts = directory.layouts().filter(|(id, _)| *id != handle.layout.id).filter_map(|(id, layout)| {
+        let has_control = !layout.database.is_default() && directory.get(layout.database)?.layout == id;
+        Some((handle.of_layout(id)?, has_control))
+    });
+    let asking = layouts.map(|(handle, has_control)| async move {
+        let mut groups = handle.status().await.unwrap_or_default();
+        groups.retain(|group| has_control || group.group != GroupId::META);
+        groups
+    });
+    join_all(Vec::from_iter(asking)).await.into_iter().flatten().collect()
+}
+
+fn is_erasure_pending(databases: &Arc<Databases>) -> Result<bool, ClusterError> {
+    let directory = databases.default.router.handle.shared.directory();
+    for home in directory.all().filter_map(|(id, _)| databases.get(id.home())) {
+        if home.scrubbed() < home.retention()?.erased {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn is_leaderless(group: &GroupStatus) -> bool {
+    group.fault.is_none() && group.leader.is_none()
 }
 
 type Pair = (&'static str, String);
@@ -117,8 +179,15 @@ struct Figures<'a>(DescriptorEncoder<'a>);
 impl Figures<'_> {
     fn archive(&mut self, status: Option<&ArchiveStatus>) -> fmt::Result {
         let none = ArchiveStatus::default();
-        let ArchiveStatus { lag, full_backup_overdue, failures, written_bytes, .. } =
-            *status.unwrap_or(&none);
+        let ArchiveStatus {
+            lag,
+            full_backup_overdue,
+            expiry_overdue,
+            has_lost_objects,
+            failures,
+            written_bytes,
+            ..
+        } = *status.unwrap_or(&none);
         self.gauge("archive_enabled", "1 where the node has an archive", status.is_some())?;
         self.gauge(
             "archive_lag_seconds",
@@ -129,6 +198,16 @@ impl Figures<'_> {
             "archive_full_backup_overdue_seconds",
             "For how long a full backup has been due here",
             full_backup_overdue.as_secs(),
+        )?;
+        self.gauge(
+            "archive_expiry_overdue_seconds",
+            "For how long this node has been trying to check the archive or to delete expired backups",
+            expiry_overdue.as_secs(),
+        )?;
+        self.gauge(
+            "archive_objects_lost",
+            "1 for a day after an object was found to be lost",
+            has_lost_objects,
         )?;
         self.counter("archive_failures", "Failed attempts to archive or expire", failures)?;
         self.counter(
@@ -210,7 +289,7 @@ impl Collector for Sight {
         )?;
         let faulted = self.groups.iter().filter(|group| group.fault.is_some());
         figures.gauge("partition_faulted", "Replicas here that are out of service", faulted.count())?;
-        let leaderless = self.groups.iter().filter(|group| group.fault.is_none() && group.leader.is_none());
+        let leaderless = self.groups.iter().filter(|group| is_leaderless(group));
         figures.gauge(
             "partition_leaderless",
             "Sound replicas here that know no leader",
@@ -275,10 +354,11 @@ impl Collector for Sight {
         let full = "1 while there is no room on the disk, and nothing is written";
         figures.gauge("disk_full", full, u64::from(self.disk_full))?;
         figures.gauge("databases", "Databases that are not dropped", self.databases)?;
+        self.encode_other_databases(&mut figures)?;
         figures.gauge(
-            "database_replicas_faulted",
-            "Replicas of databases other than neo4j that are out of service",
-            self.failed_in_databases,
+            "constraints_violated",
+            "Databases led here whose restored data violates a constraint",
+            self.violated_constraints,
         )?;
         figures.archive(self.archive.as_ref())?;
         figures.gauge(
