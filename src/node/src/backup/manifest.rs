@@ -157,9 +157,7 @@ impl Manifest {
 /// Has a new cluster create its constraints again, under a version above this one.
 pub(super) fn renew_constraints(registers: &mut Registers, above: u64) -> Result<(), ClusterError> {
     let mut catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
-    catalogue.version = catalogue.version.max(above) + 1;
-    catalogue.retiring.clear();
-    catalogue.rules.iter_mut().for_each(|rule| rule.is_ready = !rule.is_constraint());
+    catalogue.inherit(above);
     registers.set(Register::Catalogue, catalogue.encode());
     Ok(())
 }

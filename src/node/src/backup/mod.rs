@@ -11,6 +11,7 @@
 //! at the log position it was saved at: so what the backup holds of positions and requests stays true. With another
 //! number of partitions, the backup is first rewritten (`repartition`).
 
+mod constraints;
 #[cfg(not(madsim))]
 mod ingest;
 #[cfg(not(madsim))]

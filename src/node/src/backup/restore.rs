@@ -247,6 +247,7 @@ impl<'a> Backup<'a> {
         let options =
             WalOptions { segment_bytes: tuning.log.segment_bytes, ..WalOptions::new(LogId(incarnation.0)) };
         let (mut writer, _) = WalWriter::open(OsDisk::open(&data_dir.join("wal"))?, options)?;
+        let catalogue = Catalogue::decode(registers.get(Register::Catalogue))?;
         let numbers = self.last_timestamp().max(inheritance.timestamp);
         let first = MetaGroup::new(membership.first_state()?.into_state(), level)
             .with(numbers, registers)
@@ -256,7 +257,7 @@ impl<'a> Backup<'a> {
                 self.import(store, partition)?;
                 (self.progress)();
             }
-            Ok(self.positions[partition.0 as usize])
+            super::constraints::define(store, partition, self.positions[partition.0 as usize], &catalogue)
         })?;
         writer.close()?;
         Ok(store)

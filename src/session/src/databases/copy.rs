@@ -26,7 +26,7 @@ use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Databases;
-use crate::{TransactionManager, read::remote::RemoteRequest};
+use crate::{TransactionManager, read::remote::RemoteRequest, schema::inherited};
 
 /// Each checkpoint flushes every node's store.
 const CHECKPOINT_SECONDS: u64 = 5;
@@ -127,7 +127,7 @@ impl Databases {
 
     /// Opens a new database that is completely loaded. It takes over neither users, settings nor holds.
     pub(super) async fn open_copy(
-        &self,
+        self: &Arc<Self>,
         target: LayoutId,
         mut state: ControlState,
     ) -> Result<(), ClusterError> {
@@ -150,6 +150,13 @@ impl Databases {
                 ErrorCode::TooLarge,
                 "the schema and its history are too large for a copy",
             ));
+        }
+        let manager = self.for_peer(target)?;
+        let constraints = inherited::constraints_of(&state.registers, manager.layout().partitions)?;
+        let loaded = manager.load_entries(&constraints.encode()).await;
+        // The partitions refuse a load once another coordinator has opened them.
+        if loaded.is_err() && self.catch_up().await.map(|()| self.directory().copy_to(target).is_some())? {
+            return loaded;
         }
         let inheritance = Some(Box::new(state));
         self.propose(DatabaseCommand::Switch {
