@@ -298,12 +298,13 @@ impl Databases {
         self.wait_for(id, wait).await
     }
 
-    async fn purge(&self, name: &str, if_exists: bool) -> Result<(), Failure> {
+    async fn purge(self: &Arc<Self>, name: &str, if_exists: bool) -> Result<(), Failure> {
         let dropped = self.dropped(name);
         if dropped.is_empty() && !if_exists {
             return Err(not_dropped(name));
         }
         for id in dropped {
+            self.archive_dropped_if_readable(id).await.map_err(failure)?;
             let purge = |_: &MetaState, now: &Directory| {
                 Step::Purge(id, now.get(id).map(|found| found.epoch).unwrap_or_default())
             };

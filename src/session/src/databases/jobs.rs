@@ -112,6 +112,10 @@ impl Databases {
                 }
                 JobStep::Copy(job) => Box::pin(self.copy(job)).await?,
                 JobStep::Restart(job) => Box::pin(self.restart(&job)).await?,
+                // The database's archiver reports the error, and the meta group's leader tries again.
+                JobStep::Propose(DatabaseCommand::Purge(..)) if self.archive_dropped(id).await.is_err() => {
+                    break;
+                }
                 JobStep::Propose(command) => _ = self.propose(command).await?,
             }
         }
