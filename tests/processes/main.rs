@@ -9,6 +9,8 @@
 mod all_killed;
 mod altered_state;
 mod applications;
+mod archive;
+mod archive_s3;
 mod backup;
 mod backup_formats;
 mod bad_luck;
@@ -61,6 +63,7 @@ mod reflection;
 mod refused_values;
 mod regions;
 mod released;
+mod restored_constraints;
 mod restored_history;
 mod retention;
 mod roles;

@@ -130,10 +130,8 @@ impl Services {
         }
         node.warnings.extend(serving.absence_warnings());
         node.warnings.extend(database_faults(serving));
-        let archive_error = serving.databases.archive_status().and_then(|archive| archive.error);
-        node.warnings.extend(archive_error.map(|error| {
-            format!("the archive is falling behind: {error}; next: check the store of --archive")
-        }));
+        node.warnings.extend(serving.databases.archive_status().unwrap_or_default().warnings);
+        node.warnings.extend(serving.databases.constraint_warning());
         let leader = router.routing.leader(GroupId::META);
         Ok(v1::StatusResponse {
             cluster_id: meta.cluster_id.to_string(),
