@@ -345,6 +345,7 @@ impl Databases {
                 return Err(Failure { code: ARGUMENT, message });
             }
         };
+        self.archive_dropped_if_readable(id).await.map_err(failure)?;
         self.pass_on_roles(id).await.map_err(failure)?;
         let purge = |_: &MetaState, now: &Directory| {
             Step::Purge(id, now.get(id).map(|it| it.epoch).unwrap_or_default())

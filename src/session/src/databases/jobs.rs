@@ -129,6 +129,10 @@ impl Databases {
                     let expires = self.refresh_uptime().await?.saturating_add(period);
                     self.propose(DatabaseCommand::Expire(id, epoch, expires)).await?;
                 }
+                // The database's archiver reports the error, and the meta group's leader tries again.
+                JobStep::Propose(DatabaseCommand::Purge(..)) if self.archive_dropped(id).await.is_err() => {
+                    break;
+                }
                 JobStep::Propose(command) => _ = self.propose(command).await?,
             }
         }
