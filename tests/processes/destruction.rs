@@ -158,3 +158,28 @@ async fn an_erasure_follows_lineage_and_spares_a_source() {
     cluster.command(&["verify"]).await.success();
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erasure_of_history_names_a_branch_that_keeps_the_removed_value() {
+    let (cluster, client) = start_alone(1, "").await;
+    let setup = [
+        "CREATE DATABASE shop",
+        "USE shop CREATE (:Person {ssn: 1})",
+        "CREATE DATABASE trial FROM shop",
+        "USE shop MATCH (p) REMOVE p.ssn",
+        "CREATE DATABASE later FROM shop",
+    ];
+    run_all(&client, &setup).await;
+    let erase = "USE shop MATCH (p) CALL db.erase(p, {historyOnly: true}) YIELD heldBy RETURN heldBy";
+    assert_eq!(names(&rows(&client, erase).await[0][0]), ["trial"]);
+
+    // That looks like a full erasure in the feed, and the branch must not undo the deletion.
+    let id = crate::history::text(
+        &rows(&client, "USE shop MATCH (p) WITH p, elementId(p) AS id DELETE p RETURN id").await[0][0],
+    );
+    rows(&client, &format!("USE shop CALL db.erase('{id}', {{historyOnly: true}})")).await;
+    assert!(
+        refusal(&client, "CREATE OR REPLACE DATABASE shop FROM later").await.contains("discardLaterWrites")
+    );
+    cluster.finish();
+}

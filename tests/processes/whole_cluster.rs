@@ -14,7 +14,9 @@ use crate::{
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_has_all_databases_with_their_roles_and_quotas() {
     let (mut cluster, client) = start_alone(2, "").await;
-    for statement in ["CREATE DATABASE acme OPTIONS {quotaMiB: 9}", "USE acme CREATE (), ()", "CREATE ()"] {
+    for statement in
+        ["CREATE DATABASE acme FROM neo4j OPTIONS {quotaMiB: 9}", "USE acme CREATE (), ()", "CREATE ()"]
+    {
         rows(&client, statement).await;
     }
     rows(&client, "CREATE USER boss SET PASSWORD 'long enough'").await;
@@ -47,27 +49,28 @@ async fn a_backup_has_all_databases_with_their_roles_and_quotas() {
     .await;
     assert!(counted.contains('2'), "{counted}");
     assert_ne!(command(&cluster, "app", &["query", "MATCH (n) RETURN n"]).await.code, 0);
-    let quota = command(&cluster, "boss", &["query", "SHOW DATABASE acme YIELD quotaMiB"]).await;
-    assert!(quota.stdout.contains('9'), "{quota:?}");
+    let quota = command(&cluster, "boss", &["query", "SHOW DATABASE acme YIELD quotaMiB, branchOf"]).await;
+    assert!(quota.stdout.contains('9') && quota.stdout.contains("neo4j"), "{quota:?}");
     cluster.finish();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retention_holds_for_all_databases_but_those_with_their_own() {
     let (cluster, client) = start_alone(1, "").await;
-    for name in ["early", "own"] {
+    for name in ["early", "own", "legal"] {
         rows(&client, &format!("CREATE DATABASE {name}")).await;
     }
     cluster.command(&["retention", "400d", "--database=own"]).await.success();
+    cluster.command(&["retention", "forever", "--database=legal"]).await.success();
     cluster.command(&["retention", "30d"]).await.success();
     rows(&client, "CREATE DATABASE late").await;
     let periods = async |words: &[&str]| {
         let all = cluster.command(&[&["retention", "--output=json"], words].concat()).await.success().json();
-        ["early", "late", "own"]
+        ["early", "late", "own", "legal"]
             .map(|name| all["further_databases"][name]["period"].as_str().unwrap_or("").to_owned())
     };
-    assert_eq!(periods(&[]).await, ["P30D", "P30D", "P400D"]);
-    assert_eq!(periods(&["forever"]).await, ["", "", "P400D"]);
+    assert_eq!(periods(&[]).await, ["P30D", "P30D", "P400D", ""]);
+    assert_eq!(periods(&["forever"]).await, ["", "", "P400D", ""]);
     cluster.finish();
 }
 

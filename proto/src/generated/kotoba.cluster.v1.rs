@@ -1137,12 +1137,15 @@ pub struct JoinRequest {
     /// The highest feature level the node can do, as in its introduction.
     #[prost(uint32, tag = "7")]
     pub feature_level: u32,
-    /// The node's signature of the cluster's id and its own address.
+    /// The node's signature of `challenge` and its own address.
     #[prost(bytes = "bytes", tag = "8")]
     pub proof: ::prost::bytes::Bytes,
     /// Set by a member that forwards the request: the node has shown the cluster secret or an admin's password.
     #[prost(bool, tag = "9")]
     pub is_authorized: bool,
+    /// Set by a member that forwards the request: the hash of its own nonce and address.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub challenge: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinResponse {
@@ -1268,12 +1271,15 @@ pub struct Hello {
     /// The Ed25519 public key of its data directory.
     #[prost(bytes = "bytes", tag = "15")]
     pub public_key: ::prost::bytes::Bytes,
-    /// Its signature of the receiver's incarnation. Required once the cluster has users and knows the key.
+    /// Its signature of the receiver's nonce and address. Required once the cluster has users and knows the key.
     #[prost(bytes = "bytes", tag = "16")]
     pub proof: ::prost::bytes::Bytes,
     /// The member that the sender expects at the address that it has dialled.
     #[prost(string, tag = "17")]
     pub dialled_node_id: ::prost::alloc::string::String,
+    /// Random bytes that are drawn at each start, so that no proof outlives the process that it was made for.
+    #[prost(bytes = "bytes", tag = "18")]
+    pub nonce: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GenesisMember {

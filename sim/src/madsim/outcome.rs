@@ -126,7 +126,7 @@ pub(crate) const EXPECTED_OF_DRILLS: [&str; 14] = [
 ];
 
 /// The same, of tenants.
-pub(crate) const EXPECTED_OF_DATABASES: [&str; 12] = [
+pub(crate) const EXPECTED_OF_DATABASES: [&str; 17] = [
     "databases-branched",
     "databases-repartitioned",
     "databases-created",
@@ -148,6 +148,7 @@ pub(crate) const EXPECTED_OF_DATABASES: [&str; 12] = [
 
 /// The same, of clients that run transactions.
 pub(crate) const EXPECTED_OF_TRANSACTIONS: &[(&str, u64)] = &[
+    ("archives-damaged", 300),
     ("archives-restored", 100),
     ("backups-among-faults", 100),
     ("backups-restored", 100),

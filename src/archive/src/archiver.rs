@@ -114,6 +114,7 @@ impl Archiver {
                 base.into_iter().for_each(|full| self.adopt(full));
                 Ok(None)
             }
+            Err(_) if mutant!(M475) => Ok(None),
             Err(loss) => {
                 let chain_start = &mut self.state().checkpoint.chain_start;
                 *chain_start = catalog.newest().max(from).including().max(*chain_start);

@@ -46,10 +46,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A node that sends nothing for so long is given up for another one.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Has the further databases' backups under their names, and their list.
+/// Has the further databases' backups under their names.
 pub(super) const FURTHER: &str = "databases";
-/// No database has an underscore in its name.
-pub(super) const LIST: &str = "_list.json";
+/// Lists them. It stands beside the folder, so that a restore notices if either is missing.
+pub(super) const LIST: &str = "databases.json";
 
 pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let is_named = args.connect.database_name().is_some();
@@ -82,7 +82,8 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
         }
     }
     if folder.exists() {
-        write_list(&folder, &listed).map_err(|error| unwritable(&folder.join(LIST), &error))?;
+        let list = unfinished.path().join(LIST);
+        write_list(&list, &listed).map_err(|error| unwritable(&list, &error))?;
     }
     unfinished.finish(None, MANIFEST)?;
 
@@ -103,11 +104,10 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn write_list(folder: &Path, listed: &[Further]) -> std::io::Result<()> {
-    let file = std::fs::File::create(folder.join(LIST))?;
+fn write_list(path: &Path, listed: &[Further]) -> std::io::Result<()> {
+    let file = std::fs::File::create(path)?;
     serde_json::to_writer_pretty(&file, listed)?;
-    file.sync_all()?;
-    std::fs::File::open(folder)?.sync_all()
+    file.sync_all()
 }
 
 /// Whether a point in time means the same in every database.

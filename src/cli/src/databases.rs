@@ -8,14 +8,15 @@ use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 
 /// A copy that is still being made has nothing of its own yet, and a database that is stopping has been dropped.
-const LISTING: &str = "SHOW DATABASES YIELD id, name, currentStatus, quotaMiB \
-    WHERE id > 0 AND currentStatus IN ['online', 'starting'] RETURN name, quotaMiB ORDER BY name";
+const LISTING: &str = "SHOW DATABASES YIELD id, name, currentStatus, quotaMiB, branchOf \
+    WHERE id > 0 AND currentStatus IN ['online', 'starting'] RETURN name, quotaMiB, branchOf ORDER BY name";
 
 /// A database beside `neo4j`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Further {
     pub(super) name: String,
     quota_mib: Option<u64>,
+    pub(super) branch_of: Option<String>,
 }
 
 impl Further {
@@ -29,9 +30,10 @@ pub(super) async fn further(client: &Client) -> Result<Vec<Further>, ClusterErro
         return Ok(Vec::new());
     }
     let of_row = |row: Vec<Value>| {
-        let [Value::String(name), quota] = &row[..] else { return None };
+        let [Value::String(name), quota, parent] = &row[..] else { return None };
         let quota_mib = if let Value::Integer(mib) = quota { u64::try_from(*mib).ok() } else { None };
-        Some(Further { name: name.to_string(), quota_mib })
+        let branch_of = if let Value::String(parent) = parent { Some(parent.to_string()) } else { None };
+        Some(Further { name: name.to_string(), quota_mib, branch_of })
     };
     Ok(client.cypher(LISTING, &Map::new()).await?.rows.into_iter().filter_map(of_row).collect())
 }

@@ -67,7 +67,7 @@ pub(super) struct EraseArgs {
 #[derive(Debug, Args)]
 pub(super) struct RetentionArgs {
     /// How long history is kept from now on, such as 30d, or `forever`. Older history is deleted permanently. Without --database
-    /// this is the cluster's default: it holds for neo4j, for new databases, and for those that had the former default.
+    /// this is the cluster's default: it holds for neo4j, for new databases, and for those without a period of their own.
     #[arg(value_name = "TIME")]
     period: Option<String>,
     #[command(flatten)]
@@ -201,32 +201,25 @@ pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterEr
     let (period, is_named) =
         (args.period.as_deref().map(parse).transpose()?, args.connect.database_name().is_some());
     let client = connect(args.connect).await?;
-    let change = async |client: &Client, period: Option<&Value>| match period {
-        Some(period) => call(client, "CALL db.retention.set($period)", [("period", period.clone())]).await,
-        None => call(client, "CALL db.retention()", []).await,
+    let change = async |client: &Client, as_default: bool| match (period.clone(), as_default) {
+        (Some(period), true) => {
+            call(client, "CALL db.retention.set($period, {asDefault: true})", [("period", period)]).await
+        }
+        (Some(period), false) => call(client, "CALL db.retention.set($period)", [("period", period)]).await,
+        (None, _) => call(client, "CALL db.retention()", []).await,
     };
-    let mut result = change(&client, period.as_ref()).await?;
-    if !is_named && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number() {
-        let reading = "CALL db.settings() YIELD name, value WHERE name = 'default_retention' RETURN value";
-        let former = call(&client, reading, []).await?["value"]
-            .as_str()
-            .map(parse)
-            .transpose()?
-            .map(|it| to_json(&it));
-        let following = async |client: Client| {
-            let own = change(&client, None).await?;
-            let follows = period.is_some() && own["period"] == former.clone().unwrap_or_default();
-            if follows { change(&client, period.as_ref()).await } else { Ok(own) }
-        };
+    let mut result = change(&client, false).await?;
+    if !is_named && client.status().await?.feature_level >= FeatureLevel::LINEAGE.number() {
+        // First, so that a database that is created meanwhile has it.
+        if let Some(text) = &args.period {
+            let setting = "CALL db.settings.set('default_retention', $period) YIELD name RETURN count(*)";
+            call(&client, setting, [("period", Value::String(text.as_str().into()))]).await?;
+        }
+        let following = async |client: Client| change(&client, true).await;
         for database in databases::further(&client).await? {
             if let Some(own) = databases::visit(&client, &database, following).await? {
                 result["further_databases"][&database.name] = own;
             }
-        }
-        // Last, so that a command that has failed midway finds the same databases again.
-        if let Some(text) = args.period {
-            let setting = "CALL db.settings.set('default_retention', $period) YIELD name RETURN count(*)";
-            call(&client, setting, [("period", Value::String(text.into()))]).await?;
         }
     }
     output::print(args.output.output, &result, || {
@@ -257,9 +250,7 @@ pub(super) async fn retention(args: RetentionArgs) -> Result<ExitCode, ClusterEr
 
 pub(super) fn duration(duration: Duration) -> Value {
     let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    // As `db.retention()` writes a period.
-    let (days, seconds) = (seconds / 86_400, seconds % 86_400);
-    Value::Duration(query::Duration { months: 0, days, seconds, nanoseconds: duration.subsec_nanos() })
+    Value::Duration(query::Duration { months: 0, days: 0, seconds, nanoseconds: duration.subsec_nanos() })
 }
 
 /// The only row of a statement, as an object.

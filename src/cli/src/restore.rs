@@ -6,7 +6,10 @@ use std::{
     process::ExitCode,
 };
 
-use kotoba_consensus::placement::{Register, database::DatabaseId};
+use kotoba_consensus::placement::{
+    Register,
+    database::{DEFAULT_NAME, DatabaseId},
+};
 use kotoba_graph::bulk::HistoryDigest;
 use kotoba_node::{
     backup::{Backup, FirstNode, Manifest, Repartitioning, Unfinished, read_anchors, unwritable},
@@ -86,9 +89,9 @@ fn further_backups(
 ) -> Result<Vec<FurtherBackup>, ClusterError> {
     let (folder, usage) = (dir.join(FURTHER), |what: String| ClusterError::new(ErrorCode::Usage, what));
     let mut listed: Vec<Further> = Vec::new();
-    if folder.exists() {
-        let list = std::fs::read(folder.join(LIST)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        let unreadable = |error| format!("cannot read {}: {error}", folder.join(LIST).display());
+    if folder.exists() || dir.join(LIST).exists() {
+        let list = std::fs::read(dir.join(LIST)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let unreadable = |error| format!("cannot read {}: {error}", dir.join(LIST).display());
         listed = list.map_err(|error| ClusterError::new(ErrorCode::File, unreadable(error)))?;
     }
     for name in without {
@@ -113,6 +116,7 @@ async fn load_further(
     further: Vec<FurtherBackup>,
     parent: &Path,
 ) -> Result<(), ClusterError> {
+    let mut loaded = vec![(DEFAULT_NAME.to_owned(), DatabaseId::DEFAULT, None)];
     for (database, dir, manifest) in further {
         let (registers, scratch) = (manifest.registers().unwrap_or_default(), scratch(parent)?);
         let loading =
@@ -120,6 +124,12 @@ async fn load_further(
         let new = loading.await.map_err(|error| advise(&database, &error))?;
         // In its own backup a database is the default one.
         grant(node, &Accounts::decode(registers.get(Register::Users))?, DatabaseId::DEFAULT, new).await?;
+        loaded.push((database.name, new, database.branch_of));
+    }
+    for (_, id, branch_of) in &loaded {
+        if let Some((_, parent, _)) = loaded.iter().find(|(name, ..)| Some(name) == branch_of.as_ref()) {
+            node.services.serving()?.databases.adopt_branch(*id, *parent).await?;
+        }
     }
     Ok(())
 }

@@ -33,7 +33,7 @@ use crate::{
     },
     handle::{COMMANDS_WAITING_MAX, NodeHandle, Shared, metrics::Metrics},
     monitor::Monitor,
-    peers::{Authenticator, LocalHello, MemberProver, PeerServer, Peers, PeersConfig},
+    peers::{Authenticator, LocalHello, PeerServer, Peers, PeersConfig},
     routing::{Router, Routing},
     state::{
         StoredReads, finish_installs, first_state, graph_dir, machine,
@@ -292,8 +292,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let handle = NodeHandle::new(commands, shared);
         let routing = Arc::new(Routing::new(handle.clone()));
         let channels = Arc::new(Channels::new(node.tls.cloned(), tuning.network.clone()));
-        let prover = MemberProver { key: Arc::clone(node.hello.key()), shared: Arc::clone(&handle.shared) };
-        channels.sign_as(node.incarnation.0, node.cluster_secret, Arc::new(prover));
+        channels.sign_as(node.incarnation.0, node.cluster_secret, Arc::new(peers.clone()));
         let detector = Detector::new(peer, recovery.boot, tuning.raft.election_timeout);
         let monitor = Monitor::new(detector, handle.clone(), peers.clone(), Arc::clone(&channels));
         let reads = Arc::new(StoredReads::new(store));

@@ -370,7 +370,7 @@ impl BringUp {
         let request = bootstrap::join_request(
             self.identity.node_id(),
             self.services.address(),
-            membership.cluster_id,
+            (membership.cluster_id, self.hello.challenge()),
             self.identity.incarnation(),
             &self.hello,
         );

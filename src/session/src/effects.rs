@@ -27,7 +27,11 @@ pub(crate) struct Effects {
 /// A change of the cluster that is made after the commit.
 #[derive(Debug)]
 pub(crate) enum DeferredChange {
-    Period(Option<u64>),
+    /// Unless it is the database's own, it gives way to one that is.
+    Period {
+        micros: Option<u64>,
+        is_own: bool,
+    },
     Hold(String, Hold),
     Release(String),
     /// `None` restores the default.
@@ -115,7 +119,11 @@ impl TransactionManager {
         now: Timestamp,
     ) -> Result<(), ClusterError> {
         match change {
-            DeferredChange::Period(period) => retention.period = *period,
+            DeferredChange::Period { micros, is_own } => {
+                if *is_own || !retention.is_own {
+                    (retention.period, retention.is_own) = (*micros, *is_own);
+                }
+            }
             DeferredChange::Hold(name, hold) => {
                 retention.hold(name, *hold, now).map_err(|why| self.unreadable(hold.timestamp, why))?;
                 if retention.holds().len() > HOLDS_MAX {

@@ -957,7 +957,7 @@ mutants! {
         "a long outage of the store that begins while nothing is written";
     M470 Transactions Safety "a single-node commit does not wait until all partitions have the cluster's feature level",
         "an upgrade, and a write to a partition that was read and has no strides yet";
-    M471 Node Safety "an emptied node without peers ignores the members that dial it, and founds a second cluster",
+    M471 Databases Safety "an emptied node without peers ignores the members that dial it, and founds a second cluster",
         "a first node that loses its disk";
     M472 Databases Safety "a dropped database is purged by the wall clock",
         "a clock that is days ahead";
@@ -965,4 +965,6 @@ mutants! {
         "a write while the copy is made";
     M474 Databases Safety "an erasure does not reach branches and dropped predecessors",
         "an erasure after a replacement, and an undrop";
+    M475 Node Liveness "an audit of the archive ignores a lost segment",
+        "a store that loses an object";
 }

@@ -58,12 +58,16 @@ impl TimeAnchors {
         Some(anchor.unix_micros.saturating_add(timestamp - anchor.timestamp))
     }
 
-    /// The timestamp that was current at a time. Where the wall clock ran backwards, the later anchor wins.
+    /// The timestamp that was current at a time. Where the wall clock has shown it twice, the later anchor wins. Where it never did, as
+    /// during downtime, it is the last timestamp of the span that ended closest before.
     #[must_use]
     pub fn timestamp_at(&self, unix_micros: u64) -> Option<u64> {
-        let place = self.0.iter().rposition(|anchor| anchor.unix_micros <= unix_micros)?;
-        let timestamp = self.0[place].timestamp.saturating_add(unix_micros - self.0[place].unix_micros);
-        Some(self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1)))
+        let candidates = self.0.iter().enumerate().rev().filter_map(|(place, anchor)| {
+            let timestamp = anchor.timestamp.saturating_add(unix_micros.checked_sub(anchor.unix_micros)?);
+            let within = self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1));
+            Some((timestamp - within, within))
+        });
+        candidates.min_by_key(|(overshoot, _)| *overshoot).map(|(_, timestamp)| timestamp)
     }
 
     /// The ranges of timestamps that a new oracle has skipped, latest first, as far as the wall clock did not advance with them.
@@ -113,6 +117,16 @@ mod tests {
         assert_eq!(times, [None, Some(5050), Some(9090), Some(9060)]);
         let timestamps = [4999, 5050, 7000, 9010, 9090].map(|time| anchors.timestamp_at(time));
         assert_eq!(timestamps, [None, Some(150), Some(199), Some(210), Some(340)]);
+    }
+
+    #[test]
+    fn a_clock_that_was_far_behind_for_a_while_hides_no_earlier_time() {
+        let anchor = |(timestamp, unix_micros)| TimeAnchor { timestamp, unix_micros };
+        let anchors = TimeAnchors::from_iter([(100, 5000), (200, 1000), (300, 5200)].map(anchor));
+        assert_eq!(
+            [5050, 5150, 5250].map(|time| anchors.timestamp_at(time)),
+            [Some(150), Some(199), Some(350)]
+        );
     }
 
     #[test]

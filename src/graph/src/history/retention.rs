@@ -21,6 +21,9 @@ pub struct Retention {
     /// When the erasures began that have not raised `erased` yet. If there are any, they follow the other fields.
     #[serde(skip)]
     pub erasing: Vec<Timestamp>,
+    /// The period was chosen for this database, so the cluster's default leaves it alone. It follows `erasing`, unless the period implies it.
+    #[serde(skip)]
+    pub is_own: bool,
 }
 
 /// Keeps a snapshot, and all later ones, readable.
@@ -111,6 +114,9 @@ impl Retention {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         match self.erasing.is_empty() {
+            _ if self.is_own != self.period.is_some() => {
+                postcard::to_allocvec(&(self, &self.erasing, self.is_own))
+            }
             true => postcard::to_allocvec(self),
             false => postcard::to_allocvec(&(self, &self.erasing)),
         }
@@ -123,8 +129,13 @@ impl Retention {
         if bytes.is_empty() {
             return Some(Self::default());
         }
-        let (retention, rest) = postcard::take_from_bytes(bytes).ok()?;
-        Some(Self { erasing: postcard::from_bytes(rest).unwrap_or_default(), ..retention })
+        let (retention, rest): (Self, _) = postcard::take_from_bytes(bytes).ok()?;
+        let (erasing, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+        Some(Self {
+            erasing,
+            is_own: postcard::from_bytes(rest).unwrap_or(retention.period.is_some()),
+            ..retention
+        })
     }
 }
 

@@ -181,6 +181,8 @@ pub(crate) fn decide(own: &Own, plan: &Plan, answers: &BTreeMap<String, Answer>)
         hellos().filter_map(|hello| hello.cluster.as_ref()).map(|c| (c.cluster_id, c)).insert_all();
     match clusters.len() {
         0 if let Some(what) = &plan.founding_refusal => {
+            let what =
+                format!("no peer answers from a cluster that this node could join, and in a new one {what}");
             return Decision::Refuse(Reason::new(ErrorCode::Configuration, what));
         }
         0 if plan.is_tie_breaker => {

@@ -77,7 +77,10 @@ use kotoba_rpc::{
 use kotoba_runtime::tasks::JoinSet;
 
 use super::{
-    data_dir::identity::{Genesis, Identity, Membership},
+    data_dir::{
+        identity::{Genesis, Identity, Membership},
+        node_key::Challenge,
+    },
     peers::{Claims, GoneReason, LocalHello, PROTOCOL_VERSION, PeerHello},
 };
 
@@ -196,8 +199,9 @@ async fn enter(
     waiting: &watch::Sender<Vec<String>>,
 ) -> Result<Outcome, ClusterError> {
     let own = Own { node_id: identity.node_id().clone(), incarnation: identity.incarnation() };
-    let (is_standalone, plan, mut admin) =
-        (plan.peers().is_empty(), &mut plan.clone(), connector.admin.clone());
+    let (is_standalone, plan) = (plan.peers().is_empty(), &mut plan.clone());
+    // Anybody may have claimed a node without peers, so it shows no password.
+    let mut admin = connector.admin.clone().filter(|_| !is_standalone);
     if is_standalone && plan.has_fixed_port {
         standalone::listen(claims.clone(), &connector.network).await;
     }
@@ -362,12 +366,18 @@ async fn ask_member(
         Reason::new(code, format!("the cluster does not let node {} in at {address}: {why}", own.node_id))
     };
     let channel = connector.channel(address).map_err(|why| refused(ErrorCode::Network, &why))?;
-    let mut request = join_request(&own.node_id, &plan.address, cluster_id, own.incarnation, hello);
+    let answer = ask(channel.clone(), hello.current(), connector.patience(), connector.tls.is_some()).await;
+    let member = match answer {
+        Answer::Hello(member) => member,
+        Answer::Refused(reason) => return Err(reason),
+        Answer::NotUnderstood(error) => return Err(refused(error.code(), &error.to_string())),
+        Answer::Silent(why) => return Err(refused(ErrorCode::Unavailable, &why)),
+    };
+    let mut request =
+        join_request(&own.node_id, &plan.address, (cluster_id, member.challenge), own.incarnation, hello);
     if plan.is_tie_breaker {
         // An older program would let it in as an ordinary node.
-        let answer =
-            ask(channel.clone(), hello.current(), connector.patience(), connector.tls.is_some()).await;
-        if !matches!(answer, Answer::Hello(member) if member.level >= FeatureLevel::TIE_BREAKERS) {
+        if member.level < FeatureLevel::TIE_BREAKERS {
             return Err(refused(ErrorCode::Unavailable, "nobody answers there who can do feature level 5"));
         }
         request.set_duty(TIE_BREAKER);
@@ -398,7 +408,7 @@ async fn ask_member(
 pub fn join_request(
     node_id: &NodeId,
     address: &str,
-    cluster_id: ClusterId,
+    (cluster_id, challenge): (ClusterId, Challenge),
     incarnation: Incarnation,
     hello: &LocalHello,
 ) -> v1::JoinRequest {
@@ -414,14 +424,15 @@ pub fn join_request(
         incarnation: Bytes::copy_from_slice(&incarnation.0),
         protocol_version: PROTOCOL_VERSION,
         feature_level: hello.offered().number(),
-        proof: hello.key().sign(&join_subject(cluster_id, address)),
+        proof: hello.key().sign(&join_subject(&challenge.0, address)),
+        challenge: Bytes::copy_from_slice(&challenge.0),
         ..v1::JoinRequest::default()
     }
 }
 
-/// What a joining node signs. It is longer than an incarnation, so the signature is no proof on a stream.
-pub fn join_subject(cluster_id: ClusterId, address: &str) -> Vec<u8> {
-    format!("join {cluster_id} at {address}").into_bytes()
+/// What a joining node signs. It is longer than a challenge, so the signature is no proof on a stream.
+pub fn join_subject(challenge: &[u8], address: &str) -> Vec<u8> {
+    [b"join", challenge, address.as_bytes()].concat()
 }
 
 /// Refusals that no waiting changes: another data directory has this node's place, or nobody has.

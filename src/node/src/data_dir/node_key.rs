@@ -1,17 +1,12 @@
 //! The Ed25519 key pair with which a data directory proves to the other members that it is the one they know.
 //!
-//! A *proof* is a signature of its audience: the receiver's incarnation, or the subject of a request to join. It is of no use
-//! at any other member, so whoever takes over one member's address learns nothing that opens the rest.
+//! A *proof* is the signature of a receiver's [`Challenge`]. It holds only for that process at that address, so whoever listens at the
+//! address of a member that is down learns nothing that opens a running one.
 
-use std::{
-    collections::BTreeMap,
-    fmt, io,
-    path::Path,
-    sync::{Mutex, PoisonError},
-};
+use std::{fmt, io, path::Path};
 
 use bytes::Bytes;
-use kotoba_consensus::placement::Incarnation;
+use kotoba_db_cluster_proto::v1;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, random};
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
@@ -31,10 +26,20 @@ impl PublicKey {
     }
 }
 
+/// The hash of a node's nonce and address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Challenge(pub [u8; 32]);
+
+impl Challenge {
+    pub(crate) fn of(hello: &v1::Hello) -> Self {
+        Self(blake3::keyed_hash(blake3::hash(&hello.nonce).as_bytes(), hello.address.as_bytes()).into())
+    }
+}
+
 pub struct NodeKey {
     pair: Ed25519KeyPair,
-    /// Every call to a member carries a proof, and signing takes longer than most calls.
-    proofs: Mutex<BTreeMap<Incarnation, Bytes>>,
+    /// This process's.
+    nonce: [u8; 16],
 }
 
 impl NodeKey {
@@ -60,7 +65,13 @@ impl NodeKey {
     }
 
     pub(crate) fn of_seed(seed: &[u8]) -> Option<Self> {
-        Some(Self { pair: Ed25519KeyPair::from_seed_unchecked(seed).ok()?, proofs: Mutex::default() })
+        let mut nonce = [0; 16];
+        random::fill(&mut nonce).ok()?;
+        Some(Self { pair: Ed25519KeyPair::from_seed_unchecked(seed).ok()?, nonce })
+    }
+
+    pub(crate) fn nonce(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.nonce)
     }
 
     pub fn public(&self) -> PublicKey {
@@ -69,12 +80,6 @@ impl NodeKey {
 
     pub fn sign(&self, audience: &[u8]) -> Bytes {
         Bytes::copy_from_slice(self.pair.sign(audience).as_ref())
-    }
-
-    /// The proof for a member.
-    pub fn proof_for(&self, member: Incarnation) -> Bytes {
-        let mut proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        proofs.entry(member).or_insert_with(|| self.sign(&member.0)).clone()
     }
 }
 

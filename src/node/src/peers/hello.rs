@@ -18,7 +18,7 @@ use tonic::{Code, Status, metadata::MetadataValue};
 
 use crate::data_dir::{
     identity::{Genesis, Identity},
-    node_key::{NodeKey, PublicKey},
+    node_key::{Challenge, NodeKey, PublicKey},
 };
 
 /// The version of what nodes say to each other. Nodes of different versions do not talk.
@@ -50,6 +50,7 @@ impl LocalHello {
             partition_count,
             replication_factor,
             feature_level: FeatureLevel::CURRENT.number(),
+            nonce: key.nonce(),
             public_key: Bytes::copy_from_slice(&key.public().0),
             ..v1::Hello::default()
         };
@@ -92,8 +93,13 @@ impl LocalHello {
         self.0.write().expect("no holder of this lock panics").bolt_address = address;
     }
 
-    pub(super) fn incarnation(&self) -> Bytes {
-        self.0.read().expect("no holder of this lock panics").incarnation.clone()
+    pub(super) fn is_at(&self, address: &str) -> bool {
+        self.0.read().expect("no holder of this lock panics").address == address
+    }
+
+    /// What others sign to prove to this node who they are.
+    pub fn challenge(&self) -> Challenge {
+        Challenge::of(&self.0.read().expect("no holder of this lock panics"))
     }
 
     /// The introduction as it is now.
@@ -106,13 +112,14 @@ impl LocalHello {
         v1::Hello { peers: Vec::new(), genesis: Vec::new(), ..self.current() }
     }
 
-    /// The same for a member, with the proof of this node's identity.
-    pub(super) fn addressed_to(&self, member: &PeerRecord) -> v1::Hello {
-        v1::Hello {
-            proof: self.key().proof_for(member.incarnation),
-            dialled_node_id: member.node_id.0.clone(),
-            ..self.brief()
-        }
+    /// The same with the proof for the node that has introduced itself.
+    pub(super) fn answering(&self, other: &v1::Hello) -> v1::Hello {
+        v1::Hello { proof: self.key().sign(&Challenge::of(other).0), ..self.brief() }
+    }
+
+    /// The same for a call to a member's address, which asks for its challenge.
+    pub(super) fn dialling(&self, member: &PeerRecord) -> v1::Hello {
+        v1::Hello { dialled_node_id: member.node_id.0.clone(), ..self.brief() }
     }
 }
 
@@ -155,6 +162,7 @@ pub struct PeerHello {
     pub data_dir_format: u32,
     /// The key of its data directory. Programs below feature level 11 have none.
     pub public_key: Option<PublicKey>,
+    pub(crate) challenge: Challenge,
     /// Its cluster; `None` before bootstrap.
     pub(crate) cluster: Option<PeerCluster>,
 }
@@ -205,7 +213,7 @@ impl PeerHello {
         if hello.protocol_version != PROTOCOL_VERSION {
             return Err(HelloError::Version { theirs: hello.protocol_version });
         }
-        let node_id = NodeId(hello.node_id);
+        let (challenge, node_id) = (Challenge::of(&hello), NodeId(hello.node_id));
         if !node_id.is_valid() {
             return Err(HelloError::Malformed("node id"));
         }
@@ -231,6 +239,7 @@ impl PeerHello {
             level: FeatureLevel::common(hello.feature_level),
             data_dir_format: hello.data_dir_format,
             public_key: hello.public_key.as_ref().try_into().ok().map(PublicKey),
+            challenge,
             cluster,
         })
     }

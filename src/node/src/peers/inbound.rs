@@ -99,6 +99,7 @@ impl PeerService for PeerServer {
         &self,
         request: Request<Streaming<v1::PeerFrame>>,
     ) -> Result<Response<Self::PeerStreamStream>, Status> {
+        let peers = self.peers()?.clone();
         let mut inbound = request.into_inner();
         let first = timeout(HELLO_TIMEOUT, inbound.message())
             .await
@@ -106,15 +107,12 @@ impl PeerService for PeerServer {
         let hello = first
             .and_then(|frame| frame.hello)
             .ok_or_else(|| Status::invalid_argument("the first frame of a stream introduces its node"))?;
-        claims::note(&self.claims, &self.hello.brief(), &hello);
-        let peers = self.peers()?.clone();
         let member = peers.admit(&hello).map_err(|refusal| refusal.status())?;
         let queue = Arc::clone(&member.queue);
         let connection = queue.begin();
         // Lost only to a newer connection of the same peer; then this one's frames end at once.
         let _ = queue.establish(connection);
-        let frames =
-            FrameStream::new(Arc::clone(&queue), connection, self.hello.addressed_to(&member.record));
+        let frames = FrameStream::new(Arc::clone(&queue), connection, self.hello.answering(&hello));
         let peer = member.record.peer;
         peers.note_connection(peer);
         kotoba_runtime::spawn(async move { receive(&peers, peer, &queue, connection, &mut inbound).await });

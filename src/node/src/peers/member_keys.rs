@@ -17,10 +17,8 @@ use kotoba_rpc::{
 };
 use tokio::sync::watch;
 
-use crate::{
-    data_dir::node_key::{NodeKey, PublicKey},
-    handle::Shared,
-};
+use super::Peers;
+use crate::data_dir::node_key::PublicKey;
 
 /// The value of [`Register::MemberKeys`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,19 +85,18 @@ impl Authenticator {
     }
 }
 
-/// Addresses this node's proofs to the members that the meta group knows.
-#[derive(Debug)]
-pub(crate) struct MemberProver {
-    pub(crate) key: Arc<NodeKey>,
-    pub(crate) shared: Arc<Shared>,
-}
-
-impl Prover for MemberProver {
+impl Prover for Peers {
     fn proof_for(&self, address: &str) -> Option<Bytes> {
-        let meta = self.shared.meta();
-        // A dead member may still have the address of its successor, which has the higher number.
-        let (_, member) = meta.active().filter(|(_, member)| member.address == address).last()?;
-        Some(self.key.proof_for(member.incarnation))
+        let members = self.0.members.read().expect("no holder of this lock panics");
+        // A member that is down may still be registered at the address of one that has moved there.
+        let candidates = members.by_peer.values().filter_map(|member| {
+            let (stated, proof) = &*member.proof.lock().expect("no holder of this lock panics");
+            let rank = (stated == address && member.queue.is_connected(), stated == address);
+            (stated == address || member.record.address == address).then(|| (rank, proof.clone()))
+        });
+        let own = &self.0.config.hello;
+        let best = candidates.max_by_key(|(rank, _)| *rank).map(|(_, proof)| proof);
+        if own.is_at(address) { Some(own.key().sign(&own.challenge().0)) } else { best }
     }
 }
 
@@ -114,6 +111,7 @@ impl Default for Authenticator {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data_dir::node_key::NodeKey;
 
     #[test]
     fn a_proof_is_required_once_there_are_users_and_holds_for_one_sender_and_receiver() {
@@ -127,8 +125,8 @@ mod tests {
         set(Register::MemberKeys, MemberKeys([(sender, key.public())].into()).encode());
         assert!(accepts(&[]));
         set(Register::Users, vec![1]);
-        assert!(accepts(&key.proof_for(receiver)));
-        assert!(!accepts(&[]) && !accepts(&key.proof_for(third)) && !accepts(&other_key.proof_for(receiver)));
-        assert!(authenticator.verify(sender, &third.0, &key.proof_for(receiver)).is_err());
+        assert!(accepts(&key.sign(&receiver.0)));
+        assert!(!accepts(&[]) && !accepts(&key.sign(&third.0)) && !accepts(&other_key.sign(&receiver.0)));
+        assert!(authenticator.verify(sender, &third.0, &key.sign(&receiver.0)).is_err());
     }
 }

@@ -74,7 +74,6 @@ use kotoba_rpc::{
     net::{path::Tunnel, tls::Tls},
     types::config::NetworkTuning,
 };
-pub(crate) use member_keys::MemberProver;
 pub use member_keys::{Authenticator, MemberKeys};
 pub(crate) use probe::Prober;
 
@@ -87,7 +86,7 @@ use self::{
     refusals::Refusals,
 };
 use super::{
-    data_dir::node_key::PublicKey,
+    data_dir::node_key::{Challenge, PublicKey},
     handle::{Command, metrics::Metrics},
 };
 
@@ -176,6 +175,8 @@ struct Member {
     level: AtomicU32,
     /// Where it said that it serves Bolt; empty where it does not.
     bolt: Mutex<String>,
+    /// The address that it gave on its latest stream, and this node's proof for it.
+    proof: Mutex<(String, Bytes)>,
     /// The member through which it is dialled.
     relay: watch::Sender<Option<PeerId>>,
 }
@@ -447,6 +448,7 @@ impl Peers {
             hesitates: AtomicBool::default(),
             level: AtomicU32::default(),
             bolt: Mutex::default(),
+            proof: Mutex::default(),
             relay: watch::Sender::default(),
         });
         let (record, queue) = (member.record.clone(), Arc::clone(&member.queue));
@@ -499,6 +501,8 @@ impl Peers {
                 member.hesitates.store(hello.hesitates, Ordering::Relaxed);
                 member.level.store(hello.feature_level, Ordering::Relaxed);
                 member.bolt.lock().expect("no holder of this lock panics").clone_from(&hello.bolt_address);
+                let proof = self.0.config.hello.answering(hello).proof;
+                *member.proof.lock().expect("no holder of this lock panics") = (hello.address.clone(), proof);
                 Ok(Arc::clone(member))
             }
             Err(refusal) => {
@@ -519,7 +523,18 @@ impl Peers {
     /// # Errors
     /// If one is required, and this is none.
     pub fn verify_member(&self, sender: Incarnation, proof: &[u8]) -> Result<(), ClusterError> {
-        self.authenticator().verify(sender, &self.0.config.hello.incarnation(), proof)
+        self.authenticator().verify(sender, &self.challenge().0, proof)
+    }
+
+    pub fn challenge(&self) -> Challenge {
+        self.0.config.hello.challenge()
+    }
+
+    /// This node's proof for a member. It is empty until they have had a stream.
+    fn proof_for_member(&self, peer: PeerId) -> Bytes {
+        let proof =
+            |member: Arc<Member>| member.proof.lock().expect("no holder of this lock panics").1.clone();
+        self.member_of(peer).map(proof).unwrap_or_default()
     }
 
     pub fn authenticator(&self) -> &Authenticator {

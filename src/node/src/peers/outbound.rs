@@ -192,8 +192,8 @@ pub(super) async fn introduce(
     address: &str,
     expected: Option<&PeerRecord>,
 ) -> Result<v1::Hello, Status> {
-    let dialled_node_id = expected.map(|member| member.node_id.0.clone()).unwrap_or_default();
-    let hello = v1::Hello { dialled_node_id, ..peers.0.config.hello.brief() };
+    let own = &peers.0.config.hello;
+    let hello = expected.map_or_else(|| own.brief(), |member| own.dialling(member));
     let asked = async {
         let connected = connect(peers, address, peers.tunnel_at(address)).await;
         let mut client = connected.map_err(|error| Status::unavailable(error_chain(&error)))?;
@@ -272,11 +272,15 @@ async fn open<'a>(
         Ok(channel) => channel,
         Err(error) => return Err(Attempt::not_reached(record, &error_chain(&error))),
     };
+    let mut client = client_of(Signed::new(channel.clone(), peers.0.config.signature.clone()));
+    let own = match timeout(HELLO_TIMEOUT, client.handshake(peers.0.config.hello.dialling(record))).await {
+        Ok(Ok(other)) => answer(peers, record, address, other.get_ref())?,
+        Ok(Err(status)) => return Err(Attempt::of_status(record, &status)),
+        Err(_) => return Err(Attempt::not_reached(record, "it does not introduce itself")),
+    };
     check_secret(peers, record, &channel).await?;
-    let mut client = client_of(Signed::new(channel, peers.0.config.signature.clone()));
     let guard = Closing { queue, connection: queue.begin() };
-    let frames =
-        FrameStream::new(Arc::clone(queue), guard.connection, peers.0.config.hello.addressed_to(record));
+    let frames = FrameStream::new(Arc::clone(queue), guard.connection, own);
     let (_outbound, tail) = mpsc::channel(1);
     let greeting = async {
         let mut inbound = client.peer_stream(frames.chain(ReceiverStream::new(tail))).await?.into_inner();
@@ -308,6 +312,21 @@ async fn open<'a>(
     Ok(OpenStream { guard, inbound, _outbound })
 }
 
+/// This node's introduction for a stream. Anybody may have said that a member has moved, and could repeat the challenge of its real
+/// address there. So only an address that the cluster or the operator has named may differ from the one that is signed.
+fn answer(
+    peers: &Peers,
+    record: &PeerRecord,
+    address: &str,
+    other: &v1::Hello,
+) -> Result<v1::Hello, Attempt> {
+    let config = &peers.0.config;
+    if [&other.address, &record.address].into_iter().chain(&config.listed).any(|known| known == address) {
+        return Ok(config.hello.answering(other));
+    }
+    Err(Attempt::not_reached(record, "the node at its new address names another one"))
+}
+
 /// Refuses a peer that has no cluster secret, if this node requires one. Such a peer lets a call with a wrong secret in. One with
 /// another secret refuses the stream by itself.
 async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> Result<(), Attempt> {
@@ -329,9 +348,7 @@ async fn check_secret(peers: &Peers, record: &PeerRecord, channel: &Channel) -> 
 
 /// A request whose metadata introduces this node to a member.
 pub(super) fn introduced<M>(peers: &Peers, receiver: PeerId, message: M) -> Request<M> {
-    let own = &peers.0.config.hello;
-    let hello =
-        peers.member_of(receiver).map_or_else(|| own.brief(), |member| own.addressed_to(&member.record));
+    let hello = v1::Hello { proof: peers.proof_for_member(receiver), ..peers.0.config.hello.brief() };
     let (mut request, hello) = (Request::new(message), hello.encode_to_vec());
     request.metadata_mut().insert_bin(HELLO_METADATA, MetadataValue::from_bytes(&hello));
     request

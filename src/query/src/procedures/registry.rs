@@ -299,8 +299,8 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Graph(GraphProcedure::Release),
     ),
     (
-        "db.retention.set(period :: DURATION) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
-        "Sets the retention. Null keeps history forever.",
+        "db.retention.set(period :: DURATION, options = {} :: MAP) :: (period :: DURATION, horizon :: INTEGER, time :: ANY, holds :: LIST<MAP>)",
+        "Sets the retention. Null keeps history forever. With `asDefault` it leaves a period alone that was set without.",
         Graph(GraphProcedure::SetRetention),
     ),
     (

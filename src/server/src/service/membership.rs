@@ -46,7 +46,7 @@ impl Services {
         let joiner = Joiner::parse(&request)?;
         joiner.check_cluster(&handle.meta())?;
         // The answer has the users' password hashes, and a member's incarnation is no secret.
-        let subject = join_subject(handle.meta().cluster_id, &joiner.address);
+        let subject = join_subject(&request.challenge, &joiner.address);
         serving.router.peers.authenticator().verify(joiner.incarnation, &subject, &request.proof)?;
         // Before it is passed on: an older leader would take it for an ordinary node.
         if joiner.is_tie_breaker && routing.level() < FeatureLevel::TIE_BREAKERS {
@@ -95,6 +95,12 @@ impl Services {
                     "the cluster has users, so a new node waits for `kotoba-cluster member add {node} {address}`"
                 );
                 return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+            // Before its key is registered, which would let it replace a member.
+            JoinStatus::Unknown
+                if meta.announced.get(&joiner.node).is_some_and(|it| it.address != joiner.address) =>
+            {
+                return Err(joiner.is_elsewhere(&meta));
             }
             JoinStatus::Unknown => {
                 key = self.check_reached(joiner).await?;

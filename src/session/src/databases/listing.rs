@@ -36,7 +36,11 @@ impl Databases {
             DatabaseInfo {
                 name: directory.name(id).to_owned(),
                 id: Some(id.0),
-                status: status_text(database),
+                // The name does not go out of service while it passes on.
+                status: match directory.successor(id) {
+                    Some((_, replacement)) if replacement.is_committed => "starting",
+                    _ => status_text(database),
+                },
                 message: match directory.successor(id).and_then(|(id, _)| Some((id, directory.get(id)?))) {
                     Some((id, successor)) => {
                         format!("database {id} is about to replace it; {}", status_message(successor, &count))

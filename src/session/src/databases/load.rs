@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::{
     MetaState, PartitionId,
     database::{ControlState, CopySource, DatabaseCommand, DatabaseId, DatabaseOptions, Directory, LayoutId},
@@ -100,6 +101,14 @@ impl Databases {
     ) -> Result<DatabaseId, ClusterError> {
         let id = self.directory().owner(layout);
         self.propose(DatabaseCommand::Configure(id, options)).await?.then_some(id).ok_or_else(ended)
+    }
+
+    /// Gives a loaded database the parent that it had.
+    pub async fn adopt_branch(&self, id: DatabaseId, parent: DatabaseId) -> Result<(), ClusterError> {
+        if self.default.router.handle.shared.level() >= FeatureLevel::LINEAGE {
+            self.propose(DatabaseCommand::Adopt { id, parent }).await?;
+        }
+        Ok(())
     }
 
     async fn is_loading(&self, layout: LayoutId) -> Result<bool, ClusterError> {

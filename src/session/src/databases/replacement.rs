@@ -22,7 +22,7 @@ use kotoba_query::{
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Databases,
@@ -32,6 +32,9 @@ use crate::TransactionManager;
 
 /// How long a target may refuse writes while its guard is checked.
 const FREEZE_MAX: Duration = Duration::from_secs(4);
+/// How often that is tried, and for how long the target serves between two attempts.
+const FREEZE_ATTEMPTS: u32 = 5;
+const FREEZE_INTERVAL: Duration = Duration::from_secs(5);
 /// A seal with this timestamp stops the writes, and serves every snapshot.
 const ALL_SNAPSHOTS: Timestamp = Timestamp(u64::MAX - 1);
 
@@ -57,9 +60,10 @@ impl Databases {
             _ => None,
         };
         // This spares the copy. The check that counts comes when the writes have stopped.
-        if let (Some(since), Some(manager)) = (guard, self.get(target.home()))
+        let source = origin.and_then(|(source, _)| self.get(source.layout()?));
+        if let (Some(since), Some(manager), Some(source)) = (guard, self.get(target.home()), source)
             && let Some(why) =
-                manager.serving().await.later_writes(Timestamp(since)).await.map_err(failure)?
+                manager.serving().await.later_writes(Timestamp(since), &source).await.map_err(failure)?
         {
             return Err(not_replaced(directory.name(target), &why));
         }
@@ -101,33 +105,67 @@ impl Databases {
     pub(super) async fn replace(
         self: &Arc<Self>,
         successor: DatabaseId,
-        Replacement { target, guard, .. }: Replacement,
+        replacement: Replacement,
     ) -> Result<(), ClusterError> {
+        let mut why =
+            "checking it for later writes has failed repeatedly: try again when all nodes are up".to_owned();
+        for _ in 0..FREEZE_ATTEMPTS {
+            let outcome = self.attempt_replacement(successor, replacement).await;
+            if self.directory().get(successor).is_none_or(|it| it.lineage.replacement != Some(replacement)) {
+                return outcome.map(drop);
+            }
+            // This resumes a frozen target.
+            Box::pin(self.finish_or_resume(replacement.target)).await?;
+            match outcome {
+                Ok(Some(refusal)) => {
+                    why = refusal;
+                    break;
+                }
+                Ok(None) => return Ok(()),
+                Err(error) => kotoba_runtime::warn!(
+                    "the replacement by database {successor} is postponed: {}",
+                    error.what()
+                ),
+            }
+            sleep(FREEZE_INTERVAL).await;
+        }
+        self.propose(DatabaseCommand::Abandon(successor, why)).await.map(drop)
+    }
+
+    async fn finish_or_resume(self: &Arc<Self>, id: DatabaseId) -> Result<(), ClusterError> {
+        if let Some(epoch) = self.directory().get(id).map(|database| database.epoch) {
+            self.propose(DatabaseCommand::Resume(id, epoch)).await?;
+        }
+        self.finish(id, false).await
+    }
+
+    /// Returns why the guard refuses it, if it does. The target may be left frozen.
+    async fn attempt_replacement(
+        self: &Arc<Self>,
+        successor: DatabaseId,
+        Replacement { target, guard, .. }: Replacement,
+    ) -> Result<Option<String>, ClusterError> {
         let Some((layout, mut epoch)) = self.directory().get(target).map(|it| (it.layout, it.epoch)) else {
-            return Ok(());
+            return Ok(None);
         };
         if let Some(since) = guard {
             if !self.propose(DatabaseCommand::Freeze(successor, epoch)).await? {
-                return Ok(());
+                return Err(ClusterError::Unavailable("the database is starting or switching".into()));
             }
             epoch = epoch.next(true);
             let checking = async {
-                let manager = self.for_peer(layout)?;
+                let (manager, copy) = (self.for_peer(layout)?, self.for_peer(successor.home())?);
                 manager.seal(epoch, ALL_SNAPSHOTS).await?;
-                if mutant!(M473) { Ok(None) } else { manager.later_writes(Timestamp(since)).await }
+                if mutant!(M473) { Ok(None) } else { manager.later_writes(Timestamp(since), &copy).await }
             };
             let late =
-                || ClusterError::Unavailable("checking the database for later writes took too long".into());
-            let checked = timeout(FREEZE_MAX, checking).await.unwrap_or_else(|_| Err(late()));
-            if !matches!(checked, Ok(None)) {
-                self.propose(DatabaseCommand::Resume(target, epoch)).await?;
-                Box::pin(self.finish(target, false)).await?;
-                let why = checked?.unwrap_or_default();
-                return self.propose(DatabaseCommand::Abandon(successor, why)).await.map(drop);
+                |_| ClusterError::Unavailable("checking the database for later writes took too long".into());
+            if let Some(refusal) = timeout(FREEZE_MAX, checking).await.map_err(late)?? {
+                return Ok(Some(refusal));
             }
         }
         let kept_until = self.kept_until();
-        self.propose(DatabaseCommand::Supersede { successor, epoch, kept_until }).await.map(drop)
+        self.propose(DatabaseCommand::Supersede { successor, epoch, kept_until }).await.map(|_| None)
     }
 
     /// Gives the roles in a dropped database to its successor, if it has one. The dropped one keeps them for an `UNDROP`.
@@ -172,8 +210,12 @@ impl Databases {
 }
 
 impl TransactionManager {
-    /// Why a branch that was taken at a timestamp may lack something of this database. An erasure does not count: it has reached the branch.
-    async fn later_writes(self: &Arc<Self>, since: Timestamp) -> Result<Option<String>, ClusterError> {
+    /// Why a branch that was taken at a timestamp may lack something of this database. An erasure that has reached it does not count.
+    async fn later_writes(
+        self: &Arc<Self>,
+        since: Timestamp,
+        branch: &Arc<Self>,
+    ) -> Result<Option<String>, ClusterError> {
         let refusal = |why: &str| {
             Ok(Some(format!("{why}: add OPTIONS {{discardLaterWrites: true}} to replace it anyway")))
         };
@@ -189,7 +231,9 @@ impl TransactionManager {
         let mut feed = self.open_feed(&self.internal_activity(), FeedPosition::at(since), now).await;
         loop {
             let events = feed.next_page().await?;
-            if events.iter().any(|event| !(event.change.is_truncated && event.entity.deleted)) {
+            let erased = events.iter().filter(|event| event.change.is_truncated && event.entity.deleted);
+            let erased = Vec::from_iter(erased.map(|event| event.entity.identity));
+            if erased.len() < events.len() || !erased.is_empty() && branch.holds_any(&erased).await? {
                 return refusal(&format!(
                     "it has writes that the branch lacks, which CALL db.changes({since}) lists"
                 ));

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::join3;
 use kotoba_consensus::{
-    placement::database::{DatabaseId, Directory},
+    placement::database::{DatabaseId, DatabaseStatus, Directory},
     raft::GroupId,
 };
 use tokio::{
@@ -100,6 +100,13 @@ impl Databases {
             return;
         }
         for (id, database) in directory.all().filter(|(id, _)| directory.next_step(*id, now).is_some()) {
+            // The successor's job resumes a target that it has frozen.
+            if database.status == DatabaseStatus::Switching
+                && database.copy.is_none()
+                && directory.successor(id).is_some()
+            {
+                continue;
+            }
             let is_due = database.copy.is_some()
                 || database.lineage.replacement.is_some()
                 || is_tick && (jobs.contains_key(&id) || !database.retired.is_empty());

@@ -13,7 +13,7 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::database::{Database, DatabaseId, DatabaseStatus, Directory};
 use kotoba_graph::mvcc::{HistoryQuery, Identity, ReadOp};
 use kotoba_isolation::reader::{NAMED_MAX, PartitionRead};
-use kotoba_rpc::error::ClusterError;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::erasure::{Erasure, Request, Target};
@@ -50,6 +50,7 @@ impl TransactionManager {
                 survey.entities.iter().copied().map(Target::Identity).chain(survey.unknown.clone()).collect(),
             ..*request
         }));
+        let kept = Vec::from_iter(erasure.entities(true));
         loop {
             databases.catch_up_if_used().await?;
             let mut derived = databases.directory().derived(id).into_iter();
@@ -68,13 +69,29 @@ impl TransactionManager {
                 reach.held_by.push(label(&directory, next));
                 continue;
             };
-            match manager.repeat_erasure(&requests, &mut reach.found).await {
+            // A predecessor may have been imported apart, so that its node with a key has another identity.
+            let is_predecessor = database.kept_until.is_some() && database.name == directory.name(id);
+            let mut own = requests.clone();
+            own.extend(erasure.calls.keys().filter(|_| is_predecessor).cloned());
+            let repeating = async {
+                let has_erased = manager.repeat_erasure(&own, &mut reach.found).await?;
+                Ok::<_, ClusterError>((has_erased, manager.keeps_other_versions(self, &kept).await?))
+            };
+            let repeated = repeating.await;
+            if matches!(repeated, Ok((_, true))) {
+                reach.held_by.push(label(&directory, next));
+            }
+            match repeated.map(|(has_erased, _)| has_erased) {
                 Ok(false) => {}
                 Ok(true) => {
                     reach.erased_in.push(label(&directory, next));
                     erased.push(manager);
                 }
                 Err(_) if databases.directory().is_purged(next) => {}
+                // Several of its nodes have a key.
+                Err(error) if error.code() == ErrorCode::Statement => {
+                    reach.held_by.push(label(&directory, next))
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -135,7 +152,34 @@ impl TransactionManager {
         Ok(erasure.calls.values().any(|survey| !survey.entities.is_empty()))
     }
 
-    async fn holds_any(self: &Arc<Self>, entities: &[Identity]) -> Result<bool, ClusterError> {
+    /// Whether the current version of an entity, which an erasure of its history keeps, is not the one in another database. It may
+    /// then have a value that the other has removed.
+    async fn keeps_other_versions(
+        self: &Arc<Self>,
+        other: &Arc<Self>,
+        entities: &[Identity],
+    ) -> Result<bool, ClusterError> {
+        for entities in entities.chunks(bound!(NAMED_MAX)) {
+            if !self.live_versions(entities).await?.is_subset(&other.live_versions(entities).await?) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn live_versions(
+        self: &Arc<Self>,
+        entities: &[Identity],
+    ) -> Result<BTreeSet<Identity>, ClusterError> {
+        let activity = &self.erasing_activity();
+        let reading = |manager: Arc<Self>| async move {
+            manager.fresh_reader(activity).await?.stored_entities(entities).await
+        };
+        let (nodes, edges) = self.across_layouts(reading).await?;
+        Ok(nodes.iter().chain(&edges).filter(|entity| !entity.deleted).map(|entity| entity.version).collect())
+    }
+
+    pub(crate) async fn holds_any(self: &Arc<Self>, entities: &[Identity]) -> Result<bool, ClusterError> {
         let activity = &self.erasing_activity();
         let reading = |manager: Arc<Self>| async move {
             manager.fresh_reader(activity).await?.has_contents(entities).await

@@ -111,7 +111,7 @@ impl Erasure {
         Self { stage: Stage::Rehearsal, calls: BTreeMap::new(), wait: Duration::ZERO, memory }
     }
 
-    fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
+    pub(super) fn entities(&self, keeps_current: bool) -> BTreeSet<Identity> {
         let calls = self.calls.iter().filter(|(request, _)| request.keeps_current == keeps_current);
         calls.flat_map(|(_, survey)| &survey.entities).copied().collect()
     }
@@ -368,7 +368,7 @@ impl Transaction {
             }
             if !reach.held_by.is_empty() {
                 let description = format!(
-                    "An erasure does not reach a branch's source or siblings, nor a copy that is still being made. Erase it in: {}.",
+                    "These databases are a source or sibling, are still being copied, or have kept another version. Erase it there too: {}.",
                     reach.held_by.join(", ")
                 );
                 self.warn("History.StillHeld", "Related databases still have an entity.", description);

@@ -253,7 +253,11 @@ impl Transaction {
             if period.is_some_and(|period| period < PERIOD_MIN) {
                 return Err(refusal("a retention is at least one second, or null to keep history for ever"));
             }
-            return Ok(DeferredChange::Period(period.map(micros)));
+            let [as_default] = options(&arguments[1], ["asDefault"])?;
+            return Ok(DeferredChange::Period {
+                micros: period.map(micros),
+                is_own: !flag("asDefault", as_default)?,
+            });
         }
         let name = as_text(&arguments[0]).filter(|name| (1..=HOLD_NAME_BYTES_MAX).contains(&name.len()));
         let name = name

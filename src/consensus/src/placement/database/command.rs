@@ -75,6 +75,11 @@ pub enum DatabaseCommand {
     },
     /// Deletes a successor, and keeps the reason with its target.
     Abandon(DatabaseId, String),
+    /// Makes a restored database a branch of the one that it was a branch of when both were saved.
+    Adopt {
+        id: DatabaseId,
+        parent: DatabaseId,
+    },
 }
 
 impl DatabaseCommand {
@@ -85,7 +90,8 @@ impl DatabaseCommand {
             | Self::Stage { .. }
             | Self::Freeze(..)
             | Self::Supersede { .. }
-            | Self::Abandon(..) => FeatureLevel::LINEAGE,
+            | Self::Abandon(..)
+            | Self::Adopt { .. } => FeatureLevel::LINEAGE,
             _ => FeatureLevel::COMMIT_IDS,
         }
     }

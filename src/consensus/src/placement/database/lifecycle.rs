@@ -189,6 +189,7 @@ impl Directory {
                 is_at(&target, epoch, &[if guard.is_some() { Switching } else { Online }])
             }
             DatabaseCommand::Abandon(successor, _) => replacement(successor).map(drop),
+            DatabaseCommand::Adopt { id, parent } => require(self.may_adopt(*id, *parent), Outdated),
         }
     }
 
@@ -281,6 +282,7 @@ impl Directory {
             DatabaseCommand::Pause(target, _) => self.owner_mut(target)?.begin_epoch(Switching),
             DatabaseCommand::Resume(id, _) => self.get_mut(id)?.begin_epoch(Starting),
             DatabaseCommand::Switch { target, kept_until, inheritance, .. } => {
+                let family = self.family(self.owner(target));
                 let database = self.owner_mut(target)?;
                 let old = core::mem::replace(&mut database.layout, target);
                 database.begin_epoch(Starting);
@@ -290,7 +292,7 @@ impl Directory {
                 if let Some(CopyJob { source: CopySource::Branch { below, .. }, .. }) = database.copy
                     && level >= FeatureLevel::LINEAGE
                 {
-                    database.lineage.fork = below;
+                    (database.lineage.fork, database.lineage.family) = (below, Some(family));
                 }
                 (database.copy, database.inheritance) = (None, inheritance);
                 self.layouts.extend(old.is_genesis().then(|| (old, Layout::default())));
@@ -327,6 +329,7 @@ impl Directory {
                 self.begin_drop(target, kept_until)?;
             }
             DatabaseCommand::Abandon(successor, why) => self.abandon(successor, why)?,
+            DatabaseCommand::Adopt { id, parent } => self.set_parent(id, Some(parent), 0)?,
         }
         Some(())
     }

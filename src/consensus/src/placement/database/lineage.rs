@@ -14,6 +14,8 @@ use super::{Database, DatabaseId, Directory};
 pub struct Lineage {
     /// The database has all writes of its parent below this timestamp. 0: that is not known.
     pub fork: u64,
+    /// The first database of its family, which may be purged by now. `None`: that of its parent, or else itself.
+    pub family: Option<DatabaseId>,
     /// The [uptime](super::Now::uptime) at which a dropped database is purged.
     pub expires: Option<u64>,
     /// It is a successor.
@@ -67,11 +69,24 @@ impl Directory {
 
     /// The databases that share history with this one or a predecessor, and that an erasure in it does not reach.
     pub fn relatives(&self, id: DatabaseId) -> Vec<DatabaseId> {
-        let (mut reached, root) = (self.derived(id), |id| self.ancestry(id).last());
+        let mut reached = self.derived(id);
         reached.push(id);
-        let roots = Vec::from_iter(reached.iter().map(|id| root(*id)));
+        let families = Vec::from_iter(reached.iter().map(|id| self.family(*id)));
         let all = self.all().map(|(id, _)| id);
-        all.filter(|other| !reached.contains(other) && roots.contains(&root(*other))).collect()
+        all.filter(|other| !reached.contains(other) && families.contains(&self.family(*other))).collect()
+    }
+
+    pub(super) fn family(&self, id: DatabaseId) -> DatabaseId {
+        let recorded = self.ancestry(id).find_map(|id| self.get(id)?.lineage.family);
+        recorded.or_else(|| self.ancestry(id).last()).unwrap_or(id)
+    }
+
+    /// Whether a database without a parent may become a branch of another.
+    pub(super) fn may_adopt(&self, id: DatabaseId, parent: DatabaseId) -> bool {
+        !id.is_default()
+            && self.get(id).is_some_and(|database| database.parent.is_none())
+            && self.get(parent).is_some()
+            && self.ancestry(parent).all(|ancestor| ancestor != id)
     }
 
     /// Frees the name of a database that is sealed or purged, or gives it to its successor.

@@ -19,6 +19,7 @@ fn plan() -> Plan {
 fn hello(name: &str, address: &str, incarnation: u8) -> PeerHello {
     PeerHello {
         public_key: None,
+        challenge: crate::data_dir::node_key::Challenge([0; 32]),
         level: FeatureLevel::FIRST,
         data_dir_format: 0,
         node_id: NodeId::from(name),

@@ -114,7 +114,10 @@ impl Services {
             (Some(Caller::User(credentials)), _) => serving.authenticate(Some(credentials), address).await,
             (Some(Caller::Member(directory)), _) if is_member(directory) => {
                 let proof = call.headers.get(PROOF_HEADER).map(|header| parse_proof(header.as_bytes()));
-                serving.router.peers.verify_member(Incarnation(directory), &proof.unwrap_or_default())?;
+                let verified =
+                    serving.router.peers.verify_member(Incarnation(directory), &proof.unwrap_or_default());
+                // A member learns this node's challenge from their stream, which may not be open yet.
+                verified.map_err(|error| ClusterError::Unavailable(error.what()))?;
                 Ok(Login::trusted())
             }
             (None, Some(user)) if serving.users.exist() => {

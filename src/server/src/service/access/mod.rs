@@ -137,11 +137,13 @@ impl Services {
         self.0.access.authenticate_peer(request.extensions(), token)?;
         let is_admin = self.serving()?.users.allows(&Permit::of(request).login, Some(Role::Admin));
         // A member that forwards the request is an admin itself, and reports what the joining node has shown.
-        let is_authorized = match Hop::of(request.metadata()) {
-            Hop::First => is_admin,
-            Hop::PassedOn => is_admin && request.get_ref().is_authorized,
-        };
-        request.get_mut().is_authorized = is_authorized || self.0.access.requires_secret();
+        let is_forwarded = is_admin && Hop::of(request.metadata()) == Hop::PassedOn;
+        let join = request.get_mut();
+        if !is_forwarded {
+            (join.is_authorized, join.challenge) =
+                (is_admin, self.serving()?.router.peers.challenge().0.to_vec().into());
+        }
+        join.is_authorized |= self.0.access.requires_secret();
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Makes the archive's store fail, and restores from it as it was at a moment among the faults, or after them.
+//! Makes the archive's store fail and lose objects, and restores from it as it was at a moment among the faults, or after them.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -25,6 +25,9 @@ use crate::check::{Check, Verdict, Violation};
 /// The pause between failed full backups grows with the time for which they fail.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 const OUTAGE_MILLIS_MAX: u64 = 9000;
+
+/// An archive, and the ranges of timestamps that it promises.
+type Archive = (Catalog, Vec<(Timestamp, Timestamp)>);
 
 /// Returns the store of one moment.
 pub(super) async fn disturb(worker: Worker) -> Arc<ObjectStore> {
@@ -57,23 +60,7 @@ pub(super) async fn check(
         models.iter().flat_map(|(_, model)| model.snapshots.keys()).map(|at| Timestamp(at.cast_unsigned())),
     );
     let last = snapshots.iter().copied().fold(Timestamp::ZERO, Timestamp::max);
-    let catching_up = async {
-        loop {
-            match read(STORE.frozen()).await {
-                Some((catalog, periods)) if periods.last().is_some_and(|(_, end)| *end >= last) => {
-                    return (catalog, periods);
-                }
-                _ => sleep(RETRY_PAUSE).await,
-            }
-        }
-    };
-    let behind = |_| {
-        Violation::new(
-            Check::Liveness,
-            format!("the archive of a healed cluster does not reach timestamp {last}"),
-        )
-    };
-    let healed = timeout(CATCH_UP_TIMEOUT, catching_up).await.map_err(behind)?;
+    let healed = catch_up(last, "of a healed cluster").await?;
     if healed.1.len() > 1 && worker.has(Feature::Retention) {
         worker.journal().count("archives-with-gaps");
     }
@@ -82,7 +69,11 @@ pub(super) async fn check(
     for (catalog, _) in among_faults.iter().chain([&healed]) {
         verify(catalog).await?;
     }
-    let (catalog, periods) = among_faults.filter(|_| worker.below(4) == 0).unwrap_or(healed);
+    let (catalog, periods) = match among_faults.filter(|_| worker.below(4) == 0) {
+        Some(among_faults) => among_faults,
+        None if worker.below(3) == 0 => lose_a_segment(&worker, healed.0).await?,
+        None => healed,
+    };
 
     let newest = periods[periods.len() - 1].1;
     let archived = Vec::from_iter(
@@ -104,7 +95,38 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// The store loses nothing that it has acknowledged, so `archive verify` must have nothing to report.
+/// Waits until the archive's newest period reaches a timestamp.
+async fn catch_up(wanted: Timestamp, situation: &str) -> Result<Archive, Violation> {
+    let catching_up = async {
+        loop {
+            match read(STORE.frozen()).await {
+                Some((catalog, periods)) if periods.last().is_some_and(|(_, end)| *end >= wanted) => {
+                    return (catalog, periods);
+                }
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
+    };
+    timeout(CATCH_UP_TIMEOUT, catching_up).await.map_err(|_| {
+        Violation::new(Check::Liveness, format!("the archive {situation} does not reach timestamp {wanted}"))
+    })
+}
+
+/// Deletes the newest full backup or a later segment. The cluster must notice that, and make the present restorable again.
+async fn lose_a_segment(worker: &Worker, catalog: Catalog) -> Result<Archive, Violation> {
+    let base = catalog.full_backups().next_back().expect("a period begins with a full backup");
+    let needed = Vec::from_iter(catalog.segments.iter().filter(|segment| segment.end >= base.end));
+    let lost = needed[worker.below(needed.len() as u64) as usize].to_string();
+    STORE.state().objects.retain(|key, _| !key.ends_with(&lost));
+    worker.journal().count("archives-damaged");
+    let (repaired, mut periods) = catch_up(catalog.newest().including(), "that has lost a segment").await?;
+    // An earlier period may need the erasures of the lost segment.
+    periods.drain(..periods.len() - 1);
+    periods[0].0 = periods[0].1;
+    Ok((repaired, periods))
+}
+
+/// The store has lost nothing that it has acknowledged, so `archive verify` must have nothing to report.
 async fn verify(catalog: &Catalog) -> Verdict {
     match catalog.verify(&|| ()).await {
         Ok(problems) if problems.is_empty() => Ok(()),
@@ -128,8 +150,7 @@ async fn check_new_chains() -> Verdict {
     Ok(())
 }
 
-/// The archive, and the ranges of timestamps that it promises.
-async fn read(store: Arc<ObjectStore>) -> Option<(Catalog, Vec<(Timestamp, Timestamp)>)> {
+async fn read(store: Arc<ObjectStore>) -> Option<Archive> {
     let cluster = store.state().objects.keys().next()?.split('/').next()?.to_owned();
     let catalog = Catalog::read(Folder::new(store, &cluster, DatabaseId::DEFAULT))
         .await

@@ -135,6 +135,10 @@ fn an_erasure_reaches_branches_and_predecessors_but_never_a_source() {
     assert!(cluster.change(DatabaseCommand::Purge(new, cluster.0.directory().get(new).unwrap().epoch)));
     assert_eq!(scope(&cluster, ACME), ([trial, other, nested].into(), [].into()));
     assert_eq!(cluster.0.directory().divergence(trial, ACME), Some(10));
+
+    assert!(cluster.change(DatabaseCommand::Drop { id: ACME, kept_until: 0 }));
+    cluster.run(ACME);
+    assert_eq!(scope(&cluster, trial), ([nested].into(), [other].into()), "siblings outlive their source");
 }
 
 #[test]
