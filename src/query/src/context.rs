@@ -10,8 +10,10 @@ const DEFAULT_MEMORY_BYTES: usize = 512 << 20;
 pub struct Context {
     /// The moment that `datetime()` and its like tell.
     pub now: DateTime,
-    /// What `rand()` and `randomUUID()` begin with.
+    /// What `rand()` begins with. Results reveal it.
     pub seed: u64,
+    /// With the seed it decides `randomUUID()`, which is as unpredictable as this key: take it from the operating system.
+    pub uuid_key: [u8; 32],
     /// Bytes that a statement's rows, values and parameters may take. Beyond them it ends with an error that names the operator.
     pub memory_bytes_max: usize,
     /// What `elementId()` tells of a node's or relationship's name.
@@ -30,6 +32,7 @@ impl Default for Context {
         Self {
             now: DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) },
             seed: 0,
+            uuid_key: [0; 32],
             memory_bytes_max: DEFAULT_MEMORY_BYTES,
             element_id: to_hex,
             parse_element_id: from_hex,

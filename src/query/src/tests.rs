@@ -131,6 +131,21 @@ fn rows_come_in_portions_and_no_sooner_than_wanted() {
 }
 
 #[test]
+fn uuids_follow_from_the_key_and_the_seed_together() {
+    let uuids = |seed, key| {
+        let (mut graph, context) =
+            (MemoryGraph::new(), Context { seed, uuid_key: [key; 32], ..Context::default() });
+        let mut cursor = begin(&mut graph, "RETURN randomUUID(), apoc.create.uuid()", context).unwrap();
+        block_on(cursor.next(1)).unwrap().concat()
+    };
+    let first = uuids(0, 0);
+    // ChaCha20's first block for a key of zeros begins with 76 b8 e0 ad a0 f1 3d 90 40 5d 6a e5 53 86 bd 28.
+    assert_eq!(first[0], Value::String("903df1a0-ade0-4876-a8bd-8653e56a5d40".into()));
+    assert!(first[0] != first[1] && first == uuids(0, 0));
+    assert!(first[0] != uuids(0, 1)[0] && first[0] != uuids(1, 0)[0]);
+}
+
+#[test]
 fn a_statement_that_takes_too_much_names_the_operator() {
     let context = || Context { memory_bytes_max: 1 << 20, ..Context::default() };
     for (text, operator) in [

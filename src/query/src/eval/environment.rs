@@ -6,6 +6,11 @@ use std::{
     sync::Arc,
 };
 
+use rand_chacha::{
+    ChaCha20Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
+
 use super::super::{
     context::Context,
     error::Error,
@@ -33,6 +38,7 @@ pub(crate) struct Memo {
     pub(super) lists: super::membership::ListIndexes,
     pub(crate) has_failed_speculation: Cell<bool>,
     draws: Cell<u64>,
+    secure_generator: RefCell<Option<Box<ChaCha20Rng>>>,
     /// The virtual endpoints of virtual relationships.
     virtual_nodes: RefCell<BTreeMap<NodeId, Arc<Node>>>,
     patterns: super::regex::Patterns,
@@ -91,6 +97,17 @@ impl<'a> Environment<'a> {
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
+    }
+
+    /// The next number of a sequence that cannot be predicted without the context's key. Each side transaction has its own seed, and so its
+    /// own stream.
+    pub(crate) fn draw_securely(&self) -> u64 {
+        let start = || {
+            let mut generator = Box::new(ChaCha20Rng::from_seed(self.context.uuid_key));
+            generator.set_stream(self.context.seed);
+            generator
+        };
+        self.memo.secure_generator.borrow_mut().get_or_insert_with(start).next_u64()
     }
 
     pub(crate) fn virtual_id(&self) -> [u8; 32] {

@@ -81,7 +81,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         _ => Ok(Value::Null),
     })
     .gives(Kind::BOOLEAN),
-    Function::new("randomUUID()", "a version 4 UUID; not suitable as a secret", |_, env| Ok(Value::String(uuid(env).into())))
+    Function::new("randomUUID()", "a version 4 UUID from a cryptographic generator", |_, env| Ok(Value::String(uuid(env).into())))
         .gives(Kind::STRING)
         .volatile(),
 ];
@@ -159,7 +159,8 @@ fn split(value: &Value, delimiters: &Value, env: &Environment<'_>) -> Result<Val
 
 /// Version 4: random, but for six bits.
 pub(super) fn uuid(env: &Environment<'_>) -> String {
-    let (high, low) = (env.draw() & !0xf000 | 0x4000, env.draw() & (u64::MAX >> 2) | 1 << 63);
+    let (high, low) =
+        (env.draw_securely() & !0xf000 | 0x4000, env.draw_securely() & (u64::MAX >> 2) | 1 << 63);
     let [time, middle, version] = [high >> 32, high >> 16 & 0xffff, high & 0xffff];
     format!("{time:08x}-{middle:04x}-{version:04x}-{:04x}-{:012x}", low >> 48, low & 0xffff_ffff_ffff)
 }

@@ -45,7 +45,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     )
     .gives(Kind::MAP)
     .with_null(),
-    Function::new("apoc.create.uuid()", "a version 4 UUID; not suitable as a secret", |_, env| {
+    Function::new("apoc.create.uuid()", "a version 4 UUID from a cryptographic generator", |_, env| {
         Ok(Value::String(uuid(env).into()))
     })
     .gives(Kind::STRING)
