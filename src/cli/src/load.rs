@@ -85,7 +85,8 @@ fn send(
         .block_on(client.call_load(|mut service| async move { service.begin_load(begin.clone()).await }))?
         .layout;
 
-    let scratch = tempfile::tempdir().map_err(|error| unwritable(&std::env::temp_dir(), &error))?;
+    let scratch = crate::files::private::temporary_directory(".load", &std::env::temp_dir())
+        .map_err(|error| unwritable(&std::env::temp_dir(), &error))?;
     let (mut counter, mut versions) = (Count::new("versions loaded"), 0);
     backup.send_records(scratch.path(), &mut |records| {
         let count = records.iter().filter(|record| matches!(record, Record::Version { .. })).count();

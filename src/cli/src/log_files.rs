@@ -133,5 +133,5 @@ fn open(path: &Path) -> io::Result<File> {
     if path == "-" {
         return io::stdout().as_fd().try_clone_to_owned().map(File::from);
     }
-    OpenOptions::new().append(true).create(true).mode(0o640).open(path)
+    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }

@@ -35,9 +35,10 @@ pub(super) struct Processes {
 impl Processes {
     /// Finds free ports and a place for the data.
     pub(super) fn prepare() -> Result<Self, ClusterError> {
-        let directory = tempfile::Builder::new().prefix("kotoba-demo-").tempdir().map_err(|error| {
-            ClusterError::new(ErrorCode::File, format!("cannot create a temporary directory: {error}"))
-        })?;
+        let directory = crate::files::private::temporary_directory("kotoba-demo-", &std::env::temp_dir())
+            .map_err(|error| {
+                ClusterError::new(ErrorCode::File, format!("cannot create a temporary directory: {error}"))
+            })?;
         let addresses = free_addresses().map_err(|error| {
             ClusterError::new(
                 ErrorCode::AddressInUse,

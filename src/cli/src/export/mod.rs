@@ -59,6 +59,9 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
         let what = "--directory is for --format parquet: other formats go to standard output";
         return Err(ClusterError::new(ErrorCode::Usage, what));
     }
+    if args.directory.is_none() {
+        crate::files::private::close_standard_output();
+    }
     let client = connect(args.connect).await?;
     if args.format == Format::Cypher {
         return cypher::run(&client).await.map(|()| ExitCode::SUCCESS);

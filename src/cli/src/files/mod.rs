@@ -3,6 +3,7 @@
 pub(super) mod dialect;
 pub(super) mod formula;
 pub(super) mod input;
+pub(super) mod private;
 pub(super) mod spool;
 pub(super) mod text;
 

@@ -33,7 +33,7 @@ impl Rejects {
             );
             return Err(ClusterError::new(ErrorCode::Usage, what));
         }
-        let file = File::create(path).map_err(|error| unwritable(path, &error))?;
+        let file = crate::files::private::create(path).map_err(|error| unwritable(path, &error))?;
         Ok(Self { path: path.to_owned(), file: BufWriter::new(file) })
     }
 

@@ -8,7 +8,6 @@ mod table;
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fmt::Write as _,
-    fs::File,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -20,7 +19,7 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use self::table::Table;
 use super::scan;
-use crate::{output, progress::Count};
+use crate::{files::private, output, progress::Count};
 
 /// The table of the nodes without a label. No label is empty.
 const UNLABELLED: &str = "";
@@ -41,8 +40,7 @@ pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), Cluster
     }
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // The directory appears whole or not at all.
-    let staging =
-        tempfile::Builder::new().prefix(".export").tempdir_in(parent).map_err(unwritable(parent))?;
+    let staging = private::temporary_directory(".export", parent).map_err(unwritable(parent))?;
     let (mut tables, mut progress) = (Tables::default(), Count::new("nodes and relationships read"));
     let mut node = client.statements().await?;
     node.begin().await?;
@@ -51,6 +49,7 @@ pub(super) async fn run(client: &Client, directory: &Path) -> Result<(), Cluster
     }
     node.roll_back().await?;
     let whole = staging.path().join("graph");
+    kotoba_runtime::fs::create_private_dir(&whole).map_err(unwritable(parent))?;
     let files = tables.write(&whole)?;
     std::fs::rename(&whole, directory).map_err(unwritable(directory))?;
     let row = |(path, rows): (PathBuf, u64)| {
@@ -95,7 +94,7 @@ impl Tables {
             for (name, table) in tables {
                 let own = Path::new(folder).join(format!("{}.parquet", names.take(&stem(&name))));
                 let path = directory.join(&own);
-                let file = File::create_new(&path).map_err(unwritable(&path))?;
+                let file = private::create(&path).map_err(unwritable(&path))?;
                 files.push((own, table.write(file, &path, &mut progress)?));
             }
         }
