@@ -28,9 +28,9 @@ class Database:
         records = self.driver(node, auth).execute_query(statement, parameters, database_=self.name).records
         return [record.values() for record in records]
 
-    def autocommit(self, statement):
-        with self.driver().session(database=self.name) as session:
-            return session.run(statement).values()
+    def autocommit(self, statement, node=0, **parameters):
+        with self.driver(node).session(database=self.name) as session:
+            return session.run(statement, parameters).values()
 
     def start(self, *nodes):
         for node in nodes:

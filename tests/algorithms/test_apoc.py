@@ -14,17 +14,18 @@ ITERATE = "CALL apoc.periodic.iterate($rows, $action, $options) YIELD batches, c
 def test_a_failed_batch_is_rolled_back_and_the_others_are_visible(db, mode, prefix):
     options = {"batchSize": 3, "batchMode": mode, "params": {"zero": 4}}
     statement = f"{ITERATE} RETURN batches, committedOperations, failedOperations, COUNT {{ () }}"
-    assert db(statement, rows="UNWIND range(0, 9) AS k RETURN k", action=f"{prefix} CREATE ({{x: 1 / (k - $zero)}})", options=options) == [[4, 7, 3, 7]]
+    action = f"{prefix} CREATE ({{x: 1 / (k - $zero)}})"
+    assert db.autocommit(statement, rows="UNWIND range(0, 9) AS k RETURN k", action=action, options=options) == [[4, 7, 3, 7]]
 
 
 def test_concurrent_iterations_lose_no_update(db):
     db("CREATE ({count: 0})")
     arguments = {"rows": "MATCH (n) UNWIND range(1, 10) AS k RETURN n", "action": "SET n.count = n.count + 1", "options": {"batchSize": 2}}
     with ThreadPoolExecutor() as pool:
-        assert list(pool.map(lambda node: db(ITERATE, node=node, **arguments), range(3))) == [[[5, 10, 0]]] * 3
-    assert db(f"MATCH (n) {ITERATE} SET n.count = n.count + 1 RETURN n.count", **arguments) == [[41]]
+        assert list(pool.map(lambda node: db.autocommit(ITERATE, node=node, **arguments), range(3))) == [[[5, 10, 0]]] * 3
+    assert db.autocommit(f"MATCH (n) {ITERATE} SET n.count = n.count + 1 RETURN n.count", **arguments) == [[41]]
     with pytest.raises(ClientError, match="commit first"):
-        db(f"CREATE () WITH 1 AS one {ITERATE} RETURN one", **arguments)
+        db.autocommit(f"CREATE () WITH 1 AS one {ITERATE} RETURN one", **arguments)
     assert db("MATCH (n) RETURN n.count") == [[41]]
 
 
@@ -45,13 +46,7 @@ def test_json_files(db):
         db("CALL apoc.load.json('isles.json')")
 
 
-def test_a_driver_repeats_no_batch_after_a_conflict(db):
-    def work(transaction):
-        transaction.run("CALL apoc.periodic.iterate('RETURN 1 AS i', 'CREATE (:Once)', {})").consume()
-        transaction.run("MATCH (c:Counter) SET c.v = c.v + 1").consume()
-        db("MATCH (c:Counter {v: 0}) SET c.v = 5")
-
-    db("CREATE (:Counter {v: 0})")
-    with db.driver().session(database=db.name) as session, pytest.raises(Exception, match="committed stay"):
-        session.execute_write(work)
-    assert db("MATCH (n:Once) RETURN count(n)") == [[1]]
+def test_batches_are_refused_where_a_driver_could_repeat_them(db):
+    with pytest.raises(ClientError, match="explicit transaction"):
+        db.driver().execute_query("CALL apoc.periodic.iterate('RETURN 1 AS i', 'CREATE (:Once)', {})", database_=db.name)
+    assert db("MATCH (n:Once) RETURN count(n)") == [[0]]

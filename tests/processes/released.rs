@@ -161,7 +161,6 @@ async fn an_upgraded_cluster_keeps_its_defaults_until_an_admin_changes_them() {
         let refused = cluster.command(&["query", "CREATE DATABASE acme"]).await;
         assert!(refused.stderr.contains("allow_create_database"), "{refused:?}");
         for statement in [
-            "USE system CREATE ()",
             "CALL db.settings.set('allow_create_database', true)",
             "CREATE DATABASE acme",
             "USE acme CREATE ()",

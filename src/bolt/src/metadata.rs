@@ -88,7 +88,8 @@ impl Entries<'_> {
                 for (name, count) in summary.counters.named().into_iter().filter(|(_, count)| *count > 0) {
                     stats.count(name, count);
                 }
-                stats.boolean("contains-updates", true);
+                let is_system = summary.counters.system_updates > 0;
+                stats.boolean(if is_system { "contains-system-updates" } else { "contains-updates" }, true);
             });
         }
         // A statement such as `FINISH` has no operator.

@@ -10,7 +10,7 @@ pub enum Effect {
     Read,
     /// The graph changes when the transaction commits.
     Write,
-    /// Something changes outside the graph's transaction, so the statement must not run twice.
+    /// Something other than the graph changes, so the statement is neither restarted nor replayed.
     Irreversible,
 }
 

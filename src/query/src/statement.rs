@@ -34,6 +34,7 @@ pub struct Statement {
     bound: Arc<BoundStatement>,
     mode: Mode,
     database: Option<Arc<str>>,
+    has_part_without_use: bool,
     latest: Latest,
     checks: Option<Arc<Checks>>,
     /// Its text, if that defines a named graph.
@@ -72,6 +73,13 @@ impl Statement {
         self.database.as_deref()
     }
 
+    /// What `USE` names for all of the statement. `None`: at least a part of it belongs to the session's database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn chosen_database(&self) -> Option<&str> {
+        self.database().filter(|_| !self.has_part_without_use)
+    }
+
     fn parse_for(text: &str, procedures: &Procedures, has_database: fn(&str) -> bool) -> Result<Self, Error> {
         if text.len() > STATEMENT_BYTES_MAX {
             let message = format!(
@@ -99,6 +107,7 @@ impl Statement {
                     bound: Arc::new(bound),
                     mode: tree.mode,
                     database: tree.database.as_ref().map(|name| Arc::clone(&name.text)),
+                    has_part_without_use: tree.has_part_without_use,
                     latest: Latest::default(),
                 })
             })
@@ -163,6 +172,13 @@ impl Statement {
         self.bound.plan.iter().any(|operator| matches!(operator, Operator::Batches { .. }))
     }
 
+    /// Whether it commits by itself, with `IN TRANSACTIONS` or a procedure, and so cannot be part of an explicit transaction.
+    #[doc(hidden)]
+    pub fn needs_autocommit(&self) -> bool {
+        let commits = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.commits_batches());
+        self.commits_in_batches() || self.erases() || self.bound.plan.iter().any(commits)
+    }
+
     /// Whether its result depends on nothing but the graph, its parameters and its context: not on a file, a timestamp or history.
     #[doc(hidden)]
     pub fn is_replayable(&self) -> bool {
@@ -204,9 +220,6 @@ impl Statement {
         if let Some(name) = missing.filter(|_| self.mode != Mode::Explain) {
             return Err(Error::missing_parameter(name));
         }
-        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.is_administration()) {
-            graph.change_users(command.resolve(&parameters)?).await?;
-        }
         let schema = graph.schema().await?;
         let BoundStatement { plan, levels, width, .. } = &*self.bound;
         let meter = Meter::new(graph.pool(), context.memory_bytes_max, graph.monitor());
@@ -244,9 +257,14 @@ impl Statement {
                 stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))
             })
             .transpose()?;
-        if let Some(command) = self.bound.database_command.as_ref().filter(|_| self.is_administration()) {
+        if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.is_administration()) {
+            let command = command.resolve(&session.run.parameters)?;
+            session.run.counters.system_updates = session.graph.change_users(command).await?.into();
+        } else if let Some(command) =
+            self.bound.database_command.as_ref().filter(|_| self.is_administration())
+        {
             let command = command.resolve(&session.run.parameters, moment)?;
-            session.graph.change_databases(command).await?;
+            session.run.counters.system_updates = session.graph.change_databases(command).await?.into();
         } else if let Some(moment) = moment {
             Box::pin(session.graph.read_as_of(&moment)).await?;
         } else if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {

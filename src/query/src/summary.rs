@@ -11,7 +11,7 @@ pub enum Kind {
     ReadWrite,
     /// It wrote.
     Write,
-    /// It changed indexes, constraints or users.
+    /// It changed indexes, constraints, users or databases.
     Schema,
 }
 
@@ -53,12 +53,14 @@ pub struct Counters {
     pub constraints_added: u64,
     /// Constraints that it removed.
     pub constraints_removed: u64,
+    /// 1 if it changed users, roles or databases.
+    pub system_updates: u64,
 }
 
 impl Counters {
     /// Each with the name that Neo4j's drivers know it by.
     #[must_use]
-    pub fn named(&self) -> [(&'static str, u64); 11] {
+    pub fn named(&self) -> [(&'static str, u64); 12] {
         [
             ("nodes-created", self.nodes_created),
             ("nodes-deleted", self.nodes_deleted),
@@ -71,6 +73,7 @@ impl Counters {
             ("indexes-removed", self.indexes_removed),
             ("constraints-added", self.constraints_added),
             ("constraints-removed", self.constraints_removed),
+            ("system-updates", self.system_updates),
         ]
     }
 }

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::Register;
+use kotoba_consensus::placement::{Register, database::DatabaseId};
 use kotoba_db_cluster_proto::v1;
-use kotoba_node::users::{Accounts, Change, Login, log_changes, refused};
+use kotoba_isolation::errors::conflict;
+use kotoba_node::users::{Accounts, Change, Login, Users, log_changes, refused};
 use kotoba_query::{IfExists, UserCommand, UserInfo};
 use kotoba_rpc::{error::ClusterError, net::credentials::Credentials, types::Role};
 use tokio::time::{sleep, timeout};
@@ -15,6 +16,37 @@ use super::{TransactionManager, history::retention::unless_stopped, supervision:
 
 /// Between two attempts to create the first admin.
 const RETRY: Duration = Duration::from_millis(500);
+
+/// Changes of users and roles that take effect together. Their passwords are hashed.
+#[derive(Debug, Default)]
+pub(crate) struct UserChanges {
+    changes: Vec<Change>,
+    /// The names that `IF NOT EXISTS` has found free. Its client was told that it creates them.
+    claimed: Vec<String>,
+}
+
+impl UserChanges {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    pub(crate) fn apply(&self, accounts: &Accounts) -> Result<Accounts, ClusterError> {
+        if self.claimed.iter().any(|name| accounts.get(name).is_some()) {
+            return Err(conflict());
+        }
+        self.changes.iter().try_fold(accounts.clone(), |accounts, change| accounts.with(change))
+    }
+
+    /// Moves the roles in a database that did not exist yet to its real id. `None`: it is gone again.
+    pub(crate) fn resolve(&mut self, placeholder: DatabaseId, id: Option<DatabaseId>) {
+        for change in &mut self.changes {
+            if let Change::Scoped { grants, .. } = change {
+                let moved = Vec::from_iter(grants.extract_if(.., |(database, _)| *database == placeholder));
+                grants.extend(moved.into_iter().filter_map(|(_, role)| Some((id?, role))));
+            }
+        }
+    }
+}
 
 impl TransactionManager {
     /// Creates an admin unless the cluster has users. Until one of the two is known, the node admits no client.
@@ -43,21 +75,29 @@ impl TransactionManager {
         if self.users.accounts()?.iter().next().is_some() {
             return Ok(());
         }
-        self.change_users(
-            &Login::trusted(),
-            Change::Add { name, password, role: None, if_exists: IfExists::Keep },
-        )
-        .await
+        self.change_users(&Login::trusted(), Change::Add { name, password, if_exists: IfExists::Keep }).await
     }
 
     /// All users, with every change that was acknowledged before.
     pub fn list_users<'a>(&'a self, login: &'a Login) -> BoxFuture<'a, Result<Vec<UserInfo>, ClusterError>> {
-        Box::pin(async move {
-            self.refresh_registers().await?;
-            self.users.authorize(login, Some(Role::Admin), "listing users")?;
-            let accounts = self.users.accounts()?;
-            Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
-        })
+        Box::pin(self.list_users_with(login, None))
+    }
+
+    /// The same, with the changes of a transaction.
+    pub(super) async fn list_users_with(
+        &self,
+        login: &Login,
+        changes: Option<&UserChanges>,
+    ) -> Result<Vec<UserInfo>, ClusterError> {
+        self.refresh_registers().await?;
+        self.users.authorize(login, Some(Role::Admin), "listing users")?;
+        let accounts = self.accounts_with(changes)?;
+        Ok(accounts.iter().map(|(name, account)| user_info(name, &account.roles)).collect())
+    }
+
+    pub(crate) fn accounts_with(&self, changes: Option<&UserChanges>) -> Result<Arc<Accounts>, ClusterError> {
+        let stored = self.users.accounts()?;
+        changes.map_or_else(|| Ok(Arc::clone(&stored)), |changes| changes.apply(&stored).map(Arc::new))
     }
 
     /// The user of a login. A client that is none is an admin.
@@ -71,15 +111,15 @@ impl TransactionManager {
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
-    pub(super) async fn run_user_command(
+    pub(crate) async fn change_of(
         &self,
         login: &Login,
         command: UserCommand,
-    ) -> Result<(), ClusterError> {
+    ) -> Result<Change, ClusterError> {
         let roles =
             |names: Vec<String>| names.iter().map(|name| name.parse()).collect::<Result<_, ClusterError>>();
         let own = login.name();
-        let change = match command {
+        Ok(match command {
             UserCommand::Drop { name, .. }
             | UserCommand::Create { name, if_exists: IfExists::Replace, .. }
                 if name == own && !own.is_empty() =>
@@ -88,9 +128,7 @@ impl TransactionManager {
                     "user {own} cannot drop or replace itself: ALTER USER changes a password"
                 )));
             }
-            UserCommand::Create { name, password, if_exists } => {
-                Change::Add { name, password, role: None, if_exists }
-            }
+            UserCommand::Create { name, password, if_exists } => Change::Add { name, password, if_exists },
             UserCommand::Alter { name, password, if_exists } => Change::Alter { name, password, if_exists },
             UserCommand::AlterCurrent { .. } if own.is_empty() => {
                 return Err(refused("this client is not logged on as a user"));
@@ -109,49 +147,105 @@ impl TransactionManager {
                 Change::Revoke { roles: roles(names)?, names: users }
             }
             _ => kotoba_base::unknown_variant(),
-        };
-        self.change_users(login, change).await
+        })
     }
 
     /// Makes a change. When this returns, it holds at every node that answers.
     pub fn change_users<'a>(
         &'a self,
         login: &'a Login,
-        mut change: Change,
+        change: Change,
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(async move {
-            self.users.authorize_change(login, &change)?;
-            self.users.prepare(login, &mut change).await?;
-            let by = login.name();
-            let needs_level =
-                |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
-            // A new cluster is on its way to the level.
-            self.refresh_registers().await?;
-            let known = self.users.accounts()?;
-            if needs_level(&known, &known.with(&change)?) {
-                self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
-            }
-            let mut outcome = None;
-            let changed = |stored: &[u8]| {
-                // This node knows the latest users now, and may not have before.
-                self.users.authorize_change(login, &change)?;
-                let before = Accounts::decode(stored)?;
-                let (mut after, directory) = (before.with(&change)?, self.router.handle.shared.directory());
-                after.map_grants(|id| (!directory.is_purged(id)).then_some(id));
-                if needs_level(&before, &after) && self.router.handle.shared.level() < FeatureLevel::ROLES {
-                    return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
-                }
-                let value = (after != before).then(|| after.encode());
-                outcome = Some((before, after));
-                Ok(value)
-            };
-            self.cluster()?.registers.change_register(Register::Users, changed).await?;
-            if let Some((before, after)) = outcome {
-                log_changes(&before, &after, &by);
-            }
-            self.propagate_users().await;
-            Ok(())
+            let mut changes = UserChanges::default();
+            self.defer_user_change(login, &mut changes, change).await?;
+            // Nobody is told whether it was new.
+            changes.claimed.clear();
+            self.commit_users(login, &changes).await
         })
+    }
+
+    /// Checks a change, and adds it to those of a transaction. Returns whether it makes a difference.
+    pub(crate) async fn defer_user_change(
+        &self,
+        login: &Login,
+        changes: &mut UserChanges,
+        mut change: Change,
+    ) -> Result<bool, ClusterError> {
+        self.refresh_registers().await?;
+        self.users.authorize_change(login, &change)?;
+        let stored = self.users.accounts()?;
+        let before = changes.apply(&stored)?;
+        self.users.prepare(&before, &mut change).await?;
+        let is_change = before.with(&change)? != before;
+        if let Change::Add { name, if_exists: IfExists::Keep, .. } = &change
+            && stored.get(name).is_none()
+        {
+            changes.claimed.push(name.clone());
+        }
+        changes.changes.push(change);
+        Ok(is_change)
+    }
+
+    /// Makes all changes, or none. When this returns, they hold at every node that answers.
+    pub(crate) async fn commit_users(
+        &self,
+        login: &Login,
+        changes: &UserChanges,
+    ) -> Result<(), ClusterError> {
+        let needs_level =
+            |before: &Accounts, after: &Accounts| after.has_extension() && !before.has_extension();
+        let (by, known) = (login.name(), self.users.accounts()?);
+        // A new cluster is on its way to the level.
+        if needs_level(&known, &changes.apply(&known)?) {
+            self.router.await_level(FeatureLevel::ROLES, self.router.deadline()).await?;
+        }
+        let mut outcome = None;
+        let changed = |stored: &[u8]| {
+            // This node knows the latest users now, and may not have before.
+            changes.changes.iter().try_for_each(|change| self.users.authorize_change(login, change))?;
+            let before = Accounts::decode(stored)?;
+            let (mut after, directory) = (changes.apply(&before)?, self.router.handle.shared.directory());
+            after.map_grants(|id| (!directory.is_purged(id)).then_some(id));
+            if needs_level(&before, &after) && self.router.handle.shared.level() < FeatureLevel::ROLES {
+                return Err(refused(format!("roles need feature level {}", FeatureLevel::ROLES)));
+            }
+            let value = (after != before).then(|| after.encode());
+            // An anonymous client goes on only as the user that it creates itself.
+            if before.iter().next().is_none() || !login.is_anonymous() {
+                Users::keep_logged_on(login, &changes.changes, &after);
+            }
+            outcome = Some((before, after));
+            Ok(value)
+        };
+        self.cluster()?.registers.change_register(Register::Users, changed).await?;
+        if let Some((before, after)) = outcome {
+            log_changes(&before, &after, &by);
+            if before.iter().any(|(name, old)| after.get(name).is_none_or(|new| new.id() != old.id())) {
+                self.drop_graphs_of_removed_users();
+            }
+        }
+        self.propagate_users().await;
+        Ok(())
+    }
+
+    /// Frees the named graphs that this node knows of. Any others go when their catalog is next used.
+    fn drop_graphs_of_removed_users(&self) {
+        let Ok(databases) = self.databases() else { return };
+        let others = Vec::from_iter(databases.others().values().cloned());
+        let homes = others.into_iter().filter(|manager| manager.layout().is_home());
+        let managers = Vec::from_iter(homes.chain([Arc::clone(&databases.default)]));
+        let default = Arc::clone(&databases.default);
+        kotoba_runtime::spawn(async move {
+            for manager in managers {
+                if let Some(Err(error)) = unless_stopped(&default, manager.drop_orphaned_graphs()).await {
+                    kotoba_runtime::warn!(
+                        "the named graphs of a removed user stay for now: {}",
+                        error.what()
+                    );
+                }
+            }
+        });
     }
 
     /// Has every other member fetch the latest users, which it does to list them.

@@ -1,4 +1,4 @@
-//! What a transaction does beside writing the graph. A change of the retention or of a setting waits for the commit, so a rollback
+//! What a transaction does beside writing the graph. A command, or a change of the retention or of a setting, waits for the commit, so a rollback
 //! or a retry has no effect.
 
 use kotoba_graph::history::{Hold, Retention};
@@ -11,6 +11,7 @@ use kotoba_txn::Timestamp;
 use crate::{
     Transaction, TransactionManager,
     history::{erasure::Erasure, refusal},
+    statement::commands::Commands,
 };
 
 /// Holds travel with the registers.
@@ -19,7 +20,10 @@ const HOLDS_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) deferred: Vec<DeferredChange>,
+    pub(crate) commands: Option<Commands>,
     pub(crate) erasure: Option<Erasure>,
+    /// A statement of the embedding application has failed.
+    pub(crate) has_failed: bool,
     /// For the client, at the end of the statement.
     pub(crate) notifications: Vec<Notification>,
 }
@@ -101,7 +105,7 @@ impl TransactionManager {
         };
         making.await.map_err(|error: ClusterError| {
             let what = format!(
-                "the writes are committed, but the retention or settings may be unchanged: {}",
+                "the transaction is committed, but the retention or settings may be unchanged: {}",
                 error.what()
             );
             if has_written { ClusterError::new(ErrorCode::UnknownOutcome, what) } else { error }

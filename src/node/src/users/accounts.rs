@@ -4,7 +4,10 @@
 //! accounts whose roles are not just `admin`. Release 0.2 knows no roles and ignores trailing bytes: restored from a backup, it has
 //! only the admins. From feature level 10 the roles in single databases may follow the extension.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use kotoba_base::{InsertAll as _, limits::USER_NAME_BYTES_MAX};
 use kotoba_consensus::placement::{Register, Registers, database::DatabaseId};
@@ -14,6 +17,8 @@ use kotoba_rpc::{
     types::Role,
 };
 use serde::{Deserialize, Serialize};
+
+use super::passwords::account_id;
 
 /// The first byte of the register.
 const FORMAT: u8 = 1;
@@ -37,11 +42,10 @@ type Grants = BTreeSet<(DatabaseId, Role)>;
 
 /// A change of the accounts. Its password is in plain text until [`Users::prepare`](super::Users::prepare) replaces it by a hash.
 pub enum Change {
-    /// The first user also becomes an admin.
+    /// The first user becomes an admin. Any other has no role, also if it replaces one.
     Add {
         name: String,
         password: String,
-        role: Option<Role>,
         if_exists: IfExists,
     },
     Alter {
@@ -58,6 +62,7 @@ pub enum Change {
         roles: BTreeSet<Role>,
         names: Vec<String>,
     },
+    /// Also revokes them in single databases.
     Revoke {
         roles: BTreeSet<Role>,
         names: Vec<String>,
@@ -70,7 +75,19 @@ pub enum Change {
     },
 }
 
+/// It may hold a password.
+impl fmt::Debug for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Change")
+    }
+}
+
 impl Account {
+    /// What tells it from earlier and later accounts of the same name. One that an older release has created has none.
+    pub fn id(&self) -> Option<&str> {
+        account_id(&self.hash)
+    }
+
     fn admin(hash: String) -> Self {
         Self { hash, roles: [Role::Admin].into(), grants: Grants::new() }
     }
@@ -170,9 +187,9 @@ impl Accounts {
     pub fn with(&self, change: &Change) -> Result<Self, ClusterError> {
         let mut next = self.clone();
         match change {
-            Change::Add { name, password, role, if_exists } => {
+            Change::Add { name, password, if_exists } => {
                 check_name(name)?;
-                let roles = role.iter().copied().chain(self.0.is_empty().then_some(Role::Admin)).insert_all();
+                let roles = self.0.is_empty().then_some(Role::Admin).into_iter().insert_all();
                 match (self.0.contains_key(name), if_exists) {
                     (true, IfExists::Fail) => return Err(refused(format!("user {name} already exists"))),
                     (true, IfExists::Keep) => {}
@@ -189,6 +206,12 @@ impl Accounts {
             Change::Alter { name, password, .. } => {
                 let account = next.existing(name)?;
                 if let Some(hash) = password {
+                    if account_id(hash) != account.id() {
+                        return Err(ClusterError::new(
+                            ErrorCode::Conflict,
+                            format!("user {name} was replaced meanwhile"),
+                        ));
+                    }
                     account.hash.clone_from(hash);
                 }
             }
@@ -212,13 +235,23 @@ impl Accounts {
                 }
                 for name in names {
                     let account = next.existing(name)?;
+                    if !is_granted
+                        && let Some((_, role)) = grants.iter().find(|(_, role)| account.roles.contains(role))
+                    {
+                        return Err(refused(format!(
+                            "user {name} has the role {role} in all databases, and would keep it: revoke it without naming a \
+                             database, and grant it for the others"
+                        )));
+                    }
                     account.grants =
                         if *is_granted { &account.grants | grants } else { &account.grants - grants };
                 }
             }
             Change::Revoke { roles, names } => {
                 for name in names {
-                    next.existing(name)?.roles.retain(|role| !roles.contains(role));
+                    let account = next.existing(name)?;
+                    account.roles.retain(|role| !roles.contains(role));
+                    account.grants.retain(|(_, role)| !roles.contains(role));
                 }
             }
         }
@@ -254,7 +287,7 @@ mod tests {
     use super::*;
 
     fn add(name: &str, if_exists: IfExists) -> Change {
-        Change::Add { name: name.into(), password: "h".into(), role: None, if_exists }
+        Change::Add { name: name.into(), password: "h".into(), if_exists }
     }
 
     fn grant(role: Role, name: &str) -> Change {
@@ -297,6 +330,20 @@ mod tests {
             assert!(two().with(&change).unwrap_err().what().contains("no admin"));
             assert!(two().with(&grant(Role::Admin, "r")).unwrap().with(&change).is_ok());
         }
+    }
+
+    #[test]
+    fn a_revoked_role_is_gone_wherever_the_command_says() {
+        let scoped = |is_granted, role| Change::Scoped {
+            is_granted,
+            grants: [(DatabaseId(1), role)].into(),
+            names: vec!["r".into()],
+        };
+        let revoke = |role| Change::Revoke { roles: [role].into(), names: vec!["r".into()] };
+        let editor = two().with(&scoped(true, Role::Editor)).unwrap();
+        assert_eq!(editor.with(&revoke(Role::Editor)).unwrap(), two());
+        assert_eq!(editor.with(&scoped(false, Role::Editor)).unwrap(), two());
+        assert!(editor.with(&scoped(false, Role::Reader)).unwrap_err().what().contains("would keep it"));
     }
 
     #[test]

@@ -53,14 +53,14 @@ pub fn log_changes(before: &Accounts, after: &Accounts, by: &str) {
     let by = Some(by).filter(|name| !name.is_empty());
     let roles = |account: &Account| Vec::from_iter(account.roles.iter().map(|role| role.name())).join(",");
     for (user, account) in after.iter() {
-        let Some(former) = before.get(user) else {
+        let Some(former) = before.get(user).filter(|former| former.id() == account.id()) else {
             kotoba_runtime::info!(user, roles = roles(account), by, "user added");
             continue;
         };
         if former.hash != account.hash {
             kotoba_runtime::info!(user, by, "password changed");
         }
-        if former.roles != account.roles {
+        if former.roles != account.roles || former.grants != account.grants {
             kotoba_runtime::info!(user, roles = roles(account), by, "roles changed");
         }
     }

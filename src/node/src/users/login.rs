@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use super::passwords::account_id;
+
 /// The authentication of one connection or call. Clones are the same one. By default it is anonymous.
 #[derive(Clone, Default)]
 pub struct Login(Arc<Mutex<State>>);
@@ -54,6 +56,14 @@ impl Login {
         match &self.state().principal {
             Principal::User(identity) => identity.name.clone(),
             Principal::Anonymous | Principal::Trusted => String::new(),
+        }
+    }
+
+    /// The [id](super::Account::id) of the user's account.
+    pub fn account_id(&self) -> Option<String> {
+        match &self.state().principal {
+            Principal::User(identity) => account_id(&identity.hash).map(str::to_owned),
+            Principal::Anonymous | Principal::Trusted => None,
         }
     }
 

@@ -23,12 +23,16 @@ use std::{
     },
 };
 
-use kotoba_consensus::placement::{Register, database::DatabaseId};
+use kotoba_consensus::placement::{
+    Register,
+    database::{DatabaseId, Directory},
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::credentials::Credentials,
     types::Role,
 };
+use tokio::sync::watch;
 
 pub use self::{
     accounts::{Account, Accounts, Change, check_name, refused},
@@ -49,6 +53,8 @@ pub struct Users {
     database: DatabaseId,
     /// Its registers have the accounts.
     cluster: Arc<DatabaseState>,
+    /// It has the names of the databases.
+    directory: watch::Receiver<Arc<Directory>>,
     /// The accounts, and the version of the registers that they were read from.
     decoded: Arc<Mutex<(u64, Arc<Accounts>)>>,
     hasher: Arc<Hasher>,
@@ -67,6 +73,7 @@ impl Users {
         Self {
             database: DatabaseId::DEFAULT,
             cluster,
+            directory: shared.directory.subscribe(),
             decoded: Arc::default(),
             hasher,
             refusals: Arc::default(),
@@ -178,10 +185,27 @@ impl Users {
                 let user = login.name();
                 self.refusals.denied(&user, action);
                 let has = role.map_or_else(|| "no role".into(), |role| format!("the role {role}"));
-                let what = format!("{action} needs the role {needed}, and user {user} has {has}");
+                let what = format!(
+                    "{action} needs the role {needed}, and user {user} has {has}{}",
+                    self.place(&user, needed)
+                );
                 Err(ClusterError::new(ErrorCode::PermissionDenied, what))
             }
             (Ok(_), _) => Ok(()),
+        }
+    }
+
+    /// The end of a refusal: the database that it is about, and one where the user has the role.
+    fn place(&self, user: &str, needed: Role) -> String {
+        let directory = Arc::clone(&self.directory.borrow());
+        let here = format!(" in the database {}", directory.name(self.database));
+        let accounts = self.accounts().unwrap_or_default();
+        let mut grants = accounts.get(user).into_iter().flat_map(|account| &account.grants);
+        match grants.find(|(id, role)| *role >= needed && directory.is_open(*id)) {
+            Some((id, role)) => {
+                format!("{here} (it is {role} of {}: name that database to use it)", directory.name(*id))
+            }
+            None => here,
         }
     }
 
@@ -199,17 +223,29 @@ impl Users {
         self.authorize(login, (!is_own).then_some(Role::Admin), "changing users")
     }
 
-    /// Hashes the password of a change. A client that sets its own password, or creates the first user, stays logged on.
-    pub async fn prepare(&self, login: &Login, change: &mut Change) -> Result<(), ClusterError> {
-        if let Change::Add { name, password, .. } | Change::Alter { name, password: Some(password), .. } =
-            change
-        {
-            *password = self.hasher.hash(std::mem::take(password)).await?;
-            if login.is_anonymous() || login.name() == *name {
-                login.state().successor = Some(Identity { name: name.clone(), hash: password.clone() });
-            }
-        }
+    /// Hashes the password of a change that is about to be made to some accounts.
+    pub async fn prepare(&self, accounts: &Accounts, change: &mut Change) -> Result<(), ClusterError> {
+        let (password, account) = match change {
+            Change::Add { password, .. } => (password, None),
+            Change::Alter { name, password: Some(password), .. } => (password, accounts.get(name)),
+            _ => return Ok(()),
+        };
+        *password = self.hasher.hash(std::mem::take(password), account).await?;
         Ok(())
+    }
+
+    /// Keeps a client logged on once its changes are stored, if they set its own password or create the first user.
+    pub fn keep_logged_on(login: &Login, changes: &[Change], after: &Accounts) {
+        let (own, is_anonymous) = (login.name(), login.is_anonymous());
+        let name = changes.iter().find_map(|change| match change {
+            Change::Add { name, .. } | Change::Alter { name, .. } if is_anonymous || *name == own => {
+                Some(name)
+            }
+            _ => None,
+        });
+        if let Some((name, account)) = name.and_then(|name| Some((name, after.get(name)?))) {
+            login.state().successor = Some(Identity { name: name.clone(), hash: account.hash.clone() });
+        }
     }
 
     /// Whether a password is that of a user.

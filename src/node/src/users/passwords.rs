@@ -1,4 +1,7 @@
 //! Hashing and verifying passwords, with Argon2id.
+//!
+//! A salt begins with its account's id, which is random and outlasts changes of the password. It tells apart users who have had the same
+//! name, and leaves the stored form as every release reads it. Older accounts have shorter salts, and no id.
 
 use std::{
     collections::BTreeMap,
@@ -9,14 +12,19 @@ use argon2::{
     Argon2,
     password_hash::{PasswordHasher as _, PasswordVerifier as _},
 };
+use data_encoding::BASE64_NOPAD;
 use kotoba_base::{InsertAll as _, limits::PASSWORD_BYTES_MAX};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{random, tasks};
 use tokio::sync::Semaphore;
 
-use super::accounts::{Accounts, refused};
+use super::accounts::{Account, Accounts, refused};
 
 const PASSWORD_CHARACTERS_MIN: usize = 8;
+/// The part of a salt that is new with each password.
+const FRESH_BYTES: usize = 16;
+/// A multiple of three, so that an id has whole characters in base 64.
+const ID_BYTES: usize = 9;
 
 #[derive(Debug)]
 pub(super) struct Hasher {
@@ -35,16 +43,31 @@ pub fn check_password(password: &str) -> Result<(), ClusterError> {
     Ok(())
 }
 
+/// The id of the account that a stored hash belongs to.
+pub(super) fn account_id(hash: &str) -> Option<&str> {
+    let salt = hash.rsplit('$').nth(1)?;
+    let has_id = salt.len() == BASE64_NOPAD.encode_len(ID_BYTES + FRESH_BYTES);
+    salt.get(..BASE64_NOPAD.encode_len(ID_BYTES)).filter(|_| has_id)
+}
+
 impl Hasher {
     pub(super) fn new() -> Self {
         Self { verified: Mutex::default(), permit: Arc::new(Semaphore::new(1)) }
     }
 
-    /// What is stored of a new password.
-    pub(super) async fn hash(&self, password: String) -> Result<String, ClusterError> {
+    /// What is stored of a new password, of an existing account or a new one.
+    pub(super) async fn hash(
+        &self,
+        password: String,
+        account: Option<&Account>,
+    ) -> Result<String, ClusterError> {
         check_password(&password)?;
-        let mut salt = [0; 16];
+        let mut salt = vec![0; ID_BYTES + FRESH_BYTES];
         random::fill(&mut salt).map_err(internal)?;
+        if let Some(account) = account {
+            let id = BASE64_NOPAD.decode(account.id().unwrap_or_default().as_bytes()).map_err(internal)?;
+            salt = [&id, &salt[ID_BYTES..]].concat();
+        }
         let permit = Arc::clone(&self.permit).acquire_owned().await;
         let hashing = tasks::blocking(move || {
             let _permit = permit;

@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Name;
-use crate::{DateTime, Error, Failure, Map, Value, excerpt};
+use crate::{DateTime, Error, Failure, Map, Value, excerpt, parser::has_data};
 
 /// Of one user's definitions. The register travels whole, and has room for four times as much.
 const USER_BYTES_MAX: usize = 256 << 10;
 /// How far beyond the retention period a named graph holds history. Readers can create one, and must not defeat the retention.
 const HOLD_MICROS: u64 = 7 * 86_400 * 1_000_000;
+
+/// The entry of a definition's listing that tells its owner from other users who have had the same name.
+pub(super) const OWNER_ID: &str = "ownerId";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Catalog {
@@ -51,6 +54,28 @@ pub(super) enum SourceKind {
     Queries(Vec<Value>),
     /// A statement with the aggregate `gds.graph.project`.
     Statement { text: Name, parameters: Map },
+}
+
+impl Definition {
+    fn owner_id(&self) -> Option<&str> {
+        if let Some(Value::String(id)) = self.listing.get(OWNER_ID) { Some(id) } else { None }
+    }
+
+    /// Whether it may repeat a value of the graph. A native projection and the steps have only names, ids and settings.
+    fn may_hold_data(&self) -> bool {
+        let is_data = |value: &Value| !matches!(value, Value::String(text) if *text == self.name);
+        match &self.source.kind {
+            SourceKind::Native(_) => false,
+            SourceKind::Queries(arguments) => arguments.iter().any(|argument| match argument {
+                Value::String(text) => has_data(text, &self.name),
+                Value::Map(options) => options.keys().any(|key| key.eq_ignore_ascii_case("parameters")),
+                _ => false,
+            }),
+            SourceKind::Statement { text, parameters } => {
+                has_data(text, &self.name) || parameters.values().any(is_data)
+            }
+        }
+    }
 }
 
 impl SourceKind {
@@ -94,6 +119,7 @@ pub(super) enum Change {
 pub struct CatalogView {
     pub catalog: Catalog,
     pub user: String,
+    pub user_id: Option<String>,
     pub is_admin: bool,
     pub erasure: ErasureState,
 }
@@ -130,6 +156,24 @@ impl Catalog {
         self.definitions.contains_key(&id)
     }
 
+    /// The ids of the graphs whose owners are gone. `exists` gets an owner's name and id.
+    pub fn orphans(&self, exists: impl Fn(&str, Option<&str>) -> bool) -> Vec<u64> {
+        let owned = self.definitions.values().filter(|graph| !graph.owner.is_empty());
+        owned.filter(|graph| !exists(&graph.owner, graph.owner_id())).map(|graph| graph.id).collect()
+    }
+
+    /// Returns whether any of the graphs was there.
+    pub fn remove(&mut self, ids: &[u64]) -> bool {
+        self.definitions.extract_if(.., |id, _| ids.contains(id)).count() > 0
+    }
+
+    /// Removes the graphs whose definitions may repeat a value of the database, and returns their names. Nothing tells which entity a
+    /// literal or a parameter came from, so an erasure has to remove them all.
+    pub fn remove_those_with_data(&mut self) -> Vec<String> {
+        let removed = self.definitions.extract_if(.., |_, graph| graph.may_hold_data());
+        removed.map(|(_, graph)| graph.name.to_string()).collect()
+    }
+
     /// The lowest timestamp that must stay readable.
     pub fn oldest_held(&self, now: u64, period: u64) -> Option<u64> {
         let floor = now.saturating_sub(period).saturating_sub(HOLD_MICROS);
@@ -147,7 +191,7 @@ impl Catalog {
                 ));
             }
             Change::Create(new) if new.source.kind.has_entities() => {
-                return Err(refusal("The parameters of a projection are stored, beyond the reach of erasure: pass ids instead of nodes, relationships or paths".into()));
+                return Err(refusal("The parameters of a projection are stored: pass ids instead of nodes, relationships or paths".into()));
             }
             Change::Create(new) => self.check_name(&new.owner, &new.name).map(|()| new)?,
             Change::Append(new) => match self.definitions.get(&new.id) {
@@ -243,6 +287,33 @@ mod tests {
         ] {
             let change = CatalogChange(change);
             assert_eq!(catalog.apply(&change, 0).ok(), expected, "{change:?}");
+        }
+    }
+
+    #[test]
+    fn an_erasure_removes_the_definitions_with_literals_parameters_or_comments() {
+        let text = |text: &str| Value::String(text.into());
+        let statement = |text: &str, value: Value| SourceKind::Statement {
+            text: text.into(),
+            parameters: Map::from([("p".into(), value)]),
+        };
+        let plain = "MATCH (a)-->(b) RETURN gds.graph.project('g', a, b)";
+        let options = Value::Map(Map::from([("parameters".into(), Value::Null)]).into());
+        for (kind, is_removed) in [
+            (SourceKind::Native(vec![text("Person")]), false),
+            (statement(plain, text("g")), false),
+            (statement(plain, text("ann@example.org")), true),
+            (statement(&plain.replace("(a)", "(a {phone: 4711})"), text("g")), true),
+            (statement(&format!("// for Ann\n{plain}"), text("g")), true),
+            (SourceKind::Queries(vec![text("MATCH (n) RETURN id(n) AS id")]), false),
+            (SourceKind::Queries(vec![text("MATCH (n {name: 'Ann'}) RETURN id(n) AS id")]), true),
+            (SourceKind::Queries(vec![text("MATCH (n {name: $name}) RETURN id(n) AS id"), options]), true),
+        ] {
+            let mut graph = definition(1, "ann", 0);
+            graph.source.kind = kind.clone();
+            let mut catalog = Catalog { definitions: [(1, graph)].into() };
+            assert_eq!(catalog.remove_those_with_data() == ["g"], is_removed, "{kind:?}");
+            assert_eq!(catalog.contains(1), !is_removed);
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     CatalogChange, CatalogView, ErasureState, Name,
-    catalog::{Change, Definition, Source, SourceKind, Step},
+    catalog::{Change, Definition, OWNER_ID, Source, SourceKind, Step},
     modes,
     named_graph::NamedGraph,
     projection, properties,
@@ -194,6 +194,7 @@ pub(super) async fn create(
             ("creationTime".into(), Value::DateTime(context.now.clone())),
         ]),
     };
+    definition.listing.extend(view.user_id.map(|id| (OWNER_ID.into(), Value::String(id.into()))));
     summarize(&mut definition, &graph, session)?;
     let (id, cached) = (definition.id, CachedGraph::new(graph, 0, view.erasure, session)?);
     change(Change::Create(definition), session).await?;

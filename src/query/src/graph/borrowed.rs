@@ -185,7 +185,7 @@ impl<G: Graph> Graph for &mut G {
         (**self).edition()
     }
 
-    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<(), Failure> {
+    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<bool, Failure> {
         (**self).change_databases(command).await
     }
 
@@ -201,7 +201,7 @@ impl<G: Graph> Graph for &mut G {
         (**self).users().await
     }
 
-    async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
+    async fn change_users(&mut self, command: UserCommand) -> Result<bool, Failure> {
         (**self).change_users(command).await
     }
 

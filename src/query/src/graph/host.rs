@@ -29,6 +29,9 @@ pub trait ProcedureHost: Send {
     /// The timestamp that the transaction reads at. Fails if it has written, because no timestamp has that state.
     fn snapshot_timestamp(&mut self) -> Result<u64, Failure>;
 
+    /// Whether the statement is a transaction of its own, which no driver repeats.
+    fn is_autocommit(&self) -> bool;
+
     /// Begins another transaction of the same client.
     fn begin_side(
         &mut self,

@@ -417,8 +417,8 @@ pub trait Graph: Send {
         async { Ok(Vec::new()) }
     }
 
-    /// Changes users, at once and outside the transaction.
-    fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<(), Failure>> + Send {
+    /// Changes users. Tells whether that makes a difference.
+    fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<bool, Failure>> + Send {
         async { Err(Failure { code: Error::SEMANTIC, message: "This graph has no users".into() }) }
     }
 
@@ -443,12 +443,12 @@ pub trait Graph: Send {
         "community".into()
     }
 
-    /// Changes databases, at once and outside the transaction.
+    /// Changes databases. Tells whether that makes a difference.
     #[doc(hidden)]
     fn change_databases(
         &mut self,
         _command: DatabaseCommand,
-    ) -> impl Future<Output = Result<(), Failure>> + Send {
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
         async {
             Err(Failure {
                 code: Error::UNSUPPORTED_ADMINISTRATION,

@@ -39,6 +39,8 @@ pub(crate) struct Statement {
     pub(crate) as_of: Option<Expression>,
     /// What `USE` names, in lower case.
     pub(crate) database: Option<Name>,
+    /// Some of it is outside the scope of any `USE`.
+    pub(crate) has_part_without_use: bool,
     pub(crate) body: Body,
     /// How deep a walk over the tree recurses.
     pub(crate) levels: usize,

@@ -29,6 +29,7 @@ impl Cursor<'_> {
             {
                 last.kind = ClauseKind::With(std::mem::take(projection));
             }
+            self.begin_part();
             query = self.alternatives()?;
         }
     }
@@ -53,6 +54,7 @@ impl Cursor<'_> {
                 return Err(Error::syntax("InvalidClauseComposition", at, message));
             }
             keeps_duplicates = Some(keeps);
+            self.begin_part();
             parts.push(self.part()?);
         }
         Ok(Query { parts, keeps_duplicates: keeps_duplicates.unwrap_or_default(), at })

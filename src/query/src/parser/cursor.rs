@@ -43,6 +43,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement, Error> {
         bar_ends_labels: false,
         calls_csv_function: None,
         database: None,
+        has_part_without_use: false,
     };
     cursor.statement()
 }
@@ -61,6 +62,7 @@ pub(super) struct Cursor<'a> {
     pub(super) bar_ends_labels: bool,
     /// What `USE` has named.
     pub(super) database: Option<Name>,
+    has_part_without_use: bool,
     calls_csv_function: Option<bool>,
 }
 
@@ -77,6 +79,7 @@ impl Cursor<'_> {
         if mode != Mode::Run && self.eat_word("CYPHER") {
             self.options()?;
         }
+        self.begin_part();
         self.eat_word("USE").then(|| self.used_database()).transpose()?;
         let mut as_of = self.eat_words(&["AS", "OF"]).then(|| self.expression()).transpose()?;
         let body = match self.schema_command()? {
@@ -93,6 +96,7 @@ impl Cursor<'_> {
                 mode,
                 as_of,
                 database: self.database.take(),
+                has_part_without_use: self.has_part_without_use,
                 body,
                 levels: self.deepest / 2 + self.tallest,
                 parameters: self.parameters(),
@@ -107,6 +111,11 @@ impl Cursor<'_> {
         } else {
             Err(self.unexpected("a clause"))
         }
+    }
+
+    /// Notes whether the statement, or its part after a `UNION` or `NEXT`, names its database. Subqueries inherit theirs.
+    pub(super) fn begin_part(&mut self) {
+        self.has_part_without_use |= self.depth == 0 && !self.is_word("USE");
     }
 
     fn parameters(&self) -> BTreeSet<Arc<str>> {

@@ -85,6 +85,25 @@ pub fn outline(whole: &str) -> String {
     }
 }
 
+/// Whether a text has a comment, a number, or a string other than `harmless`. A text that cannot be read may have.
+pub(crate) fn has_data(text: &str, harmless: &str) -> bool {
+    let mut lexer = Lexer { text, at: 0 };
+    loop {
+        let before = lexer.at;
+        if lexer.skip_space().is_err() || !text[before..lexer.at].trim().is_empty() {
+            return true;
+        }
+        match lexer.token() {
+            Ok(Token::Text(literal)) if *literal == *harmless => {}
+            Ok(Token::Integer(_) | Token::Float(_) | Token::BadNumber | Token::Text(_)) | Err(_) => {
+                return true;
+            }
+            Ok(Token::Word(_) | Token::Quoted(_) | Token::Parameter(_) | Token::Symbol(_)) => {}
+            Ok(Token::End) => return false,
+        }
+    }
+}
+
 /// What may be shown of a command that sets a password: its text up to the keyword `PASSWORD`. `None`: it is no such command.
 pub fn before_password(text: &str) -> Option<&str> {
     let (mut lexer, mut follows_verb, mut is_command) = (Lexer { text, at: 0 }, false, false);

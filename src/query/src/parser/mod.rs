@@ -21,4 +21,7 @@ mod special_forms;
 mod users;
 
 pub use self::lexer::{before_password, outline};
-pub(crate) use self::{cursor::parse, lexer::offset_of_name};
+pub(crate) use self::{
+    cursor::parse,
+    lexer::{has_data, offset_of_name},
+};

@@ -71,6 +71,14 @@ pub(super) async fn iterate(call: Call<'_>, session: &mut DynContext<'_>) -> Ans
     options.boolean("parallel", false).and(options.count("concurrency", 1, 1..))?;
     options.choice("planner", &[("DEFAULT", ()), ("COST", ())]).and(options.finish())?;
 
+    if !session.host()?.is_autocommit() {
+        // Libraries look for the same words as after `IN TRANSACTIONS`, and then send the statement by itself.
+        let message = format!(
+            "{NAME} commits by itself, but you tried to execute in an explicit transaction, whose retry would repeat the batches: \
+             run it outside of a transaction, as a driver's session.run does"
+        );
+        return Err(Error::run(Error::SEMANTIC, "", message));
+    }
     session.host()?.snapshot_timestamp()?;
     let input = NestedStatement::parse(call.text(0)?, Effect::Read, &session.run)?;
     let (text, mode) = prepare(call.text(1)?, mode, &input.bound.columns);

@@ -132,7 +132,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
          timeTaken :: INTEGER, committedOperations :: INTEGER, failedOperations :: INTEGER, failedBatches :: INTEGER, retries :: INTEGER, \
          errorMessages :: MAP, batch :: MAP, operations :: MAP, wasTerminated :: BOOLEAN, failedParams :: MAP, updateStatistics :: MAP)",
         "Runs the second statement on batches of the first one's rows, each in a transaction of its own, and one at a time even with `parallel`. \
-         The caller's transaction must not have written, and goes on at a new snapshot. Takes `batchSize`, `batchMode`, `params`, `retries` and `failedParams`.",
+         Its statement must be auto-commit and must not have written, and goes on at a new snapshot. Takes `batchSize`, `batchMode`, `params`, `retries` and `failedParams`.",
         Committer(handler!(periodic::iterate), Privilege::Write),
     ),
     (

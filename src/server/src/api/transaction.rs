@@ -30,8 +30,8 @@ impl Transaction {
     /// Runs a statement of Cypher.
     ///
     /// # Errors
-    /// Where the statement cannot be carried out. Then the transaction is to be given up: a part of the statement may have
-    /// been. The same holds where this future is dropped, which cancels the statement.
+    /// Where the statement cannot be carried out. Then the transaction can no longer commit.
+    /// The same holds where this future is dropped, which cancels the statement.
     pub async fn run(&mut self, statement: &str, parameters: Parameters) -> Result<Table, ClusterError> {
         self.0.query(statement, parameters).await
     }
@@ -337,6 +337,25 @@ mod tests {
         run("DROP DATABASE acme DESTROY DATA").await;
         run("UNDROP DATABASE acme").await;
         assert_eq!(acme.query("MATCH (n) RETURN n", Parameters::new()).await.unwrap().rows.len(), 1);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_a_transaction_whose_statements_have_all_succeeded_takes_effect() {
+        let (_directory, mut node) = start(1).await;
+        let count = async |statement| node.query(statement, Parameters::new()).await.unwrap().rows.len();
+        for (statements, commits) in [
+            (["CREATE ()", "CREATE () RETURN 1 / 0"], false),
+            (["CREATE INDEX FOR (n:A) ON n.a", "CREATE ()"], false),
+            (["CREATE INDEX FOR (n:A) ON n.a", "CREATE INDEX FOR (n:A) ON n.b"], true),
+        ] {
+            let mut transaction = node.begin().await.unwrap();
+            transaction.run(statements[0], Parameters::new()).await.unwrap();
+            assert_eq!(transaction.run(statements[1], Parameters::new()).await.is_ok(), commits);
+            assert_eq!(transaction.commit().await.is_ok(), commits);
+            let found = [count("MATCH (n) RETURN n").await, count("SHOW RANGE INDEXES").await];
+            assert_eq!(found, [0, if commits { 2 } else { 0 }]);
+        }
         node.stop().await.unwrap();
     }
 

@@ -1,11 +1,11 @@
-//! The gRPC service that lists and changes users. It predates roles, which are managed by statements: the users it adds are admins.
+//! The gRPC service that lists and changes users. Roles are managed by statements: only the first user that it adds has one.
 
 use kotoba_db_cluster_proto::v1::{
     self, change_user_request::Change as Asked, user_service_server::UserService,
 };
 use kotoba_node::users::Change;
 use kotoba_query::IfExists;
-use kotoba_rpc::{types::Role, wire::errors};
+use kotoba_rpc::wire::errors;
 use tonic::{Request, Response, Status};
 
 use super::{Services, access::Permit, answer, audit::CallDetails};
@@ -42,7 +42,7 @@ impl UserService for Services {
         }
         let change = match change {
             Some(Asked::AddWithPassword(password)) => {
-                Change::Add { name, password, role: Some(Role::Admin), if_exists: IfExists::Fail }
+                Change::Add { name, password, if_exists: IfExists::Fail }
             }
             Some(Asked::SetPassword(password)) => {
                 Change::Alter { name, password: Some(password), if_exists: false }

@@ -28,6 +28,9 @@ impl Transaction {
     /// [`ErrorCode::Conflict`] after a conflict with another transaction: nothing has changed, and a retry is safe. See
     /// [`ClusterError`] for others.
     pub(crate) async fn commit(mut self) -> Result<(), CommitError> {
+        if self.commands().is_some() {
+            return Box::pin(self.commit_commands()).await;
+        }
         let activity = Arc::clone(&self.activity);
         let prepared = activity.within(pin!(self.prepare())).await?;
         let deferred = self.take_deferred();
@@ -51,6 +54,9 @@ impl Transaction {
 
     /// Commits one batch of a statement, which can still be aborted.
     pub(crate) async fn commit_as_batch(mut self) -> Result<(), CommitError> {
+        if self.commands().is_some() {
+            return Box::pin(self.commit_commands()).await;
+        }
         let (prepared, deferred) = (self.prepare().await?, self.take_deferred());
         Ok(self.commit_prepared(prepared, &deferred).await?)
     }

@@ -2,6 +2,7 @@
 
 mod executor;
 mod graph_cache;
+mod named_graphs;
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,10 +47,11 @@ impl ProcedureHost for Transaction {
     fn catalog(&mut self) -> BoxFuture<'_, Result<CatalogView, Failure>> {
         Box::pin(async move {
             let (manager, login) = (self.manager.home(), &self.activity.client.login);
-            let registers = manager.registers.latest_registers().await.map_err(failure)?;
-            let (catalog, erasure) = decode(&registers).map_err(failure)?;
+            manager.registers.latest_registers().await.map_err(failure)?;
+            Box::pin(manager.drop_orphaned_graphs()).await.map_err(failure)?;
+            let (catalog, erasure) = decode(&manager.database().registers()).map_err(failure)?;
             let is_admin = manager.users.allows_in(manager.database().id, login, Some(Role::Admin));
-            Ok(CatalogView { catalog, erasure, user: login.name(), is_admin })
+            Ok(CatalogView { catalog, erasure, user: login.name(), user_id: login.account_id(), is_admin })
         })
     }
 
@@ -90,6 +92,10 @@ impl ProcedureHost for Transaction {
         }
         self.core.observe_timestamp();
         Ok(self.core.timestamp().0)
+    }
+
+    fn is_autocommit(&self) -> bool {
+        self.core.is_autocommit()
     }
 
     fn begin_side(

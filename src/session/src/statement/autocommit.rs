@@ -41,6 +41,7 @@ impl TransactionManager {
     ) -> Result<(Rows, Freshness), Error> {
         let waiting = reserve_parameters(activity, &parameters)?;
         let (mut statement, plan_memory) = self.parse(activity, text)?;
+        terms.leave_system(&statement);
         let other = match self.target(&statement)? == &*self.database().name {
             true => None,
             false => Some(Box::pin(self.switch(activity, &mut terms, &mut statement, text)).await?),
@@ -131,9 +132,11 @@ impl TransactionManager {
                 .await
             });
             let done = match activity.within(running).await {
-                // Batches and changes of the schema are committed by now.
+                // Batches are committed by now.
                 Ok((buffer, transaction))
-                    if transaction.core.write_set().is_empty() && transaction.deferred().is_empty() =>
+                    if transaction.core.write_set().is_empty()
+                        && transaction.deferred().is_empty()
+                        && transaction.commands().is_none() =>
                 {
                     Ok(buffer)
                 }
@@ -218,9 +221,11 @@ pub(crate) fn reserve_parameters(activity: &Arc<Activity>, parameters: &Map) -> 
 pub(crate) fn context(activity: &Activity) -> Result<Context, Error> {
     let now = clock::time_of_day();
     let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    let [s0, s1, s2, s3, s4, s5, s6, s7, uuid_key @ ..] = random_bytes::<40>().map_err(failure)?;
     Ok(Context {
         now: DateTime { seconds, nanoseconds: now.subsec_nanos(), zone: Zone::Offset(0) },
-        seed: u64::from_le_bytes(random_bytes().map_err(failure)?),
+        seed: u64::from_le_bytes([s0, s1, s2, s3, s4, s5, s6, s7]),
+        uuid_key,
         memory_bytes_max: activity.statement_bytes_max,
         element_id: |digest| Cid::from_digest(*digest).to_string(),
         parse_element_id: |text| text.parse::<Cid>().ok().map(|cid| *cid.digest()),

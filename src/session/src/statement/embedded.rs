@@ -150,7 +150,7 @@ impl Transaction {
                 self.return_to_present();
                 if let Some(result) = attempted {
                     self.core.write_set_mut().release_savepoint();
-                    return result.map_err(to_cluster_error);
+                    return result.map_err(|error| self.fail(error));
                 }
                 self.core.write_set_mut().roll_back_to_savepoint();
             }
@@ -164,14 +164,24 @@ impl Transaction {
                 .await?;
             cancel.0 = None;
             self.manager.long_statements.note(text, began);
-            result.map_err(to_cluster_error)
+            result.map_err(|error| self.fail(error))
         })
     }
 
-    /// Commits, as a job where there is much to encode.
+    /// A part of the failed statement may be in the write set, and must not commit.
+    fn fail(&mut self, error: Error) -> ClusterError {
+        self.effects().has_failed = true;
+        to_cluster_error(error)
+    }
+
+    /// Commits, as a job where there is much to encode, or a command to carry out.
     pub fn commit_embedded(self) -> BoxFuture<'static, Result<(), ClusterError>> {
         Box::pin(async move {
-            if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES {
+            if self.effects.as_ref().is_some_and(|effects| effects.has_failed) {
+                let what = "a statement of the transaction has failed, so nothing is committed";
+                return Err(ClusterError::new(ErrorCode::Statement, what));
+            }
+            if self.activity.pool.held_bytes() <= LARGE_ENCODED_BYTES && self.commands().is_none() {
                 return Ok(self.commit().await?);
             }
             Ok(Arc::clone(&self.manager).job(Box::pin(self.commit())).await??)

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
 use kotoba_isolation::{
     Locality,
     commit::CommitError,
@@ -18,7 +17,7 @@ use kotoba_query::{
     search::SearchView,
 };
 use kotoba_rpc::{
-    error::{ErrorCode, UNKNOWN_OUTCOME},
+    error::ErrorCode,
     types::{Role, resources::NoProjection},
 };
 use kotoba_runtime::sleep_until;
@@ -27,13 +26,17 @@ use tokio::time::timeout;
 use crate::Transaction;
 
 impl Transaction {
-    async fn change_catalogue<T>(&self, change: BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
-        self.activity.begin_effect()?;
-        self.activity.set_changing_schema(true);
-        let changed = change.await;
-        self.activity
-            .set_changing_schema(changed.as_ref().is_err_and(|failure| failure.code == UNKNOWN_OUTCOME));
-        changed
+    /// Replaces the indexes of a schema by those that the transaction's own commands leave.
+    fn with_own_changes(&self, mut schema: Schema) -> Result<Schema, Failure> {
+        if self.schema_draft().is_some() {
+            schema.indexes = self.catalogue()?.indexes(EntityKind::Node);
+        }
+        Ok(schema)
+    }
+
+    /// Whether an index exists beyond this transaction. Any other has no contents, so a search scans.
+    fn is_committed(&self, index: &SearchIndex) -> bool {
+        !self.schema_draft().is_some_and(|draft| draft.creates(index))
     }
 
     /// Ends a batch of `IN TRANSACTIONS`, and begins the next. Returns whether it has committed.
@@ -218,19 +221,21 @@ impl Graph for Transaction {
     }
 
     async fn schema(&mut self) -> Result<Schema, Failure> {
-        self.core.schema().await
+        let schema = self.core.schema().await?;
+        self.with_own_changes(schema)
     }
 
     async fn contents(&mut self) -> Result<Schema, Failure> {
-        self.core.contents().await
+        let schema = self.core.contents().await?;
+        self.with_own_changes(schema)
     }
 
     fn search_indexes(&self) -> Result<Vec<SearchIndex>, Failure> {
-        self.core.search_indexes()
+        Ok(self.catalogue()?.search_indexes)
     }
 
     async fn search_view(&mut self, index: &SearchIndex) -> Result<Option<SearchView>, Failure> {
-        self.core.search_view(index).await
+        if self.is_committed(index) { self.core.search_view(index).await } else { Ok(None) }
     }
 
     fn precise(&mut self) -> Option<&mut dyn PreciseGraph> {
@@ -309,6 +314,7 @@ impl Graph for Transaction {
     }
 
     async fn end_changes(&mut self) -> Result<(), Failure> {
+        self.check_unmixed()?;
         let defers_uniqueness = self.activity.client.defers_uniqueness;
         if !self.core.has_separate_statements()
             || defers_uniqueness.or_cluster(|| self.manager.settings().defers_uniqueness())
@@ -338,15 +344,15 @@ impl Graph for Transaction {
     }
 
     async fn change_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Node, change))).await
+        self.defer_schema_change(EntityKind::Node, change)
     }
 
     fn relationship_indexes(&self) -> Result<Vec<Index>, Failure> {
-        Ok(self.manager.schema.catalogue().map_err(failure)?.indexes(EntityKind::Relationship))
+        Ok(self.catalogue()?.indexes(EntityKind::Relationship))
     }
 
     async fn change_relationship_schema(&mut self, change: SchemaChange) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.manager.change_schema(EntityKind::Relationship, change))).await
+        self.defer_schema_change(EntityKind::Relationship, change)
     }
 
     async fn await_search_indexes(
@@ -354,11 +360,12 @@ impl Graph for Transaction {
         indexes: &[SearchIndex],
         within: Duration,
     ) -> Result<bool, Failure> {
-        Ok(timeout(within, Box::pin(self.await_built(indexes))).await.is_ok())
+        let committed = Vec::from_iter(indexes.iter().filter(|index| self.is_committed(index)).cloned());
+        Ok(timeout(within, Box::pin(self.await_built(&committed))).await.is_ok())
     }
 
     async fn create_search_index(&mut self, index: SearchIndex, if_missing: bool) -> Result<bool, Failure> {
-        self.change_catalogue(Box::pin(self.manager.create_search_index(index, if_missing))).await
+        self.defer_search_index(index, if_missing)
     }
 
     async fn read_as_of(&mut self, moment: &Value) -> Result<(), Failure> {
@@ -388,17 +395,22 @@ impl Graph for Transaction {
     }
 
     async fn users(&mut self) -> Result<Vec<UserInfo>, Failure> {
-        Box::pin(self.manager.list_users(&self.activity.client.login)).await.map_err(failure)
+        let changes = self.administration().map(|draft| &draft.users);
+        Box::pin(self.manager.list_users_with(&self.activity.client.login, changes)).await.map_err(failure)
     }
 
     async fn databases(&mut self) -> Result<Option<Vec<DatabaseInfo>>, Failure> {
-        Ok(Some(self.manager.databases().map_err(failure)?.list(&self.activity.client.login).await))
+        let mut listed = self.manager.databases().map_err(failure)?.list(&self.activity.client.login).await;
+        if let Some(draft) = self.administration() {
+            draft.show(&mut listed);
+        }
+        Ok(Some(listed))
     }
 
     async fn role_grants(&mut self, user: Option<&str>) -> Result<Vec<RoleGrant>, Failure> {
         self.manager
             .databases()
-            .and_then(|all| all.role_grants(&self.activity.client.login, user))
+            .and_then(|all| all.role_grants(&self.activity.client.login, user, self.administration()))
             .map_err(failure)
     }
 
@@ -406,14 +418,17 @@ impl Graph for Transaction {
         self.manager.settings().edition().to_owned()
     }
 
-    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<(), Failure> {
-        let databases = self.manager.databases().map_err(failure)?;
-        self.change_catalogue(Box::pin(databases.run_command(&self.activity.client.login, command))).await
+    async fn change_databases(&mut self, command: DatabaseCommand) -> Result<bool, Failure> {
+        let (databases, login) =
+            (self.manager.databases().map_err(failure)?, self.activity.client.login.clone());
+        Box::pin(databases.defer_command(&login, self.begin_administration()?, command)).await
     }
 
-    async fn change_users(&mut self, command: UserCommand) -> Result<(), Failure> {
-        let (manager, login) = (&self.manager, &self.activity.client.login);
-        let change = async move { manager.run_user_command(login, command).await.map_err(failure) };
-        self.change_catalogue(Box::pin(change)).await
+    async fn change_users(&mut self, command: UserCommand) -> Result<bool, Failure> {
+        let (databases, login) =
+            (self.manager.databases().map_err(failure)?, self.activity.client.login.clone());
+        Box::pin(databases.defer_user_command(&login, self.begin_administration()?, command))
+            .await
+            .map_err(failure)
     }
 }

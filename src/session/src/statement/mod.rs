@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `session` | a client's explicit transaction and open results |
 //! | `autocommit` | a statement as its own transaction, with retries |
+//! | `commands` | schema, user and database commands, which wait for the commit |
 //! | `replay` | runs an explicit transaction again after a conflict |
 //! | `embedded` | statements of the embedding application |
 //! | `options` | what a client asks of a transaction |
@@ -15,6 +16,7 @@
 
 pub(crate) mod autocommit;
 pub(crate) mod cardinality;
+pub(crate) mod commands;
 pub(crate) mod embedded;
 pub mod graph;
 pub mod options;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use kotoba_consensus::placement::database::SYSTEM_NAME;
 use kotoba_query::{Failure, Statement};
 use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 use kotoba_txn::Timestamp;
 
+use super::use_clause::no_data_in_system;
 use crate::{Transaction, history::point_in_time::PointInTime};
 
 /// The status code for a bookmark that this cluster has not issued.
@@ -20,6 +22,8 @@ pub struct BeginOptions {
     pub only_reads: bool,
     /// The transaction may terminate other transactions and change users although it only reads: tools do so in the database `system`.
     pub is_administrative: bool,
+    /// Its client's session is on `system`, which takes no data.
+    pub is_in_system: bool,
     /// The lowest snapshot that includes the client's earlier transactions, from a bookmark.
     pub after: Option<Timestamp>,
     /// The snapshot of a read-only transaction.
@@ -56,6 +60,16 @@ impl BeginOptions {
         freshness
     }
 
+    /// Lets a writing session on `system` write where its statement names another database. Returns whether that changes the options.
+    pub(crate) fn leave_system(&mut self, statement: &Statement) -> bool {
+        let leaves = self.is_in_system
+            && self.is_administrative
+            && self.as_of.is_none()
+            && !stays_in_system(statement);
+        self.only_reads &= !leaves;
+        leaves
+    }
+
     /// Refuses a statement that may not run.
     pub(crate) fn allow(&self, statement: &Statement) -> Result<(), Failure> {
         let is_refused =
@@ -67,6 +81,9 @@ impl BeginOptions {
             let message =
                 "The statement writes, and its transaction reads the past: leave out the metadata asOf.";
             return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });
+        }
+        if self.is_in_system && self.is_administrative && is_refused && stays_in_system(statement) {
+            return Err(no_data_in_system());
         }
         if self.only_reads && is_refused {
             let message =
@@ -84,4 +101,8 @@ impl BeginOptions {
         }
         Ok(())
     }
+}
+
+fn stays_in_system(statement: &Statement) -> bool {
+    statement.chosen_database().is_none_or(|name| name == SYSTEM_NAME)
 }

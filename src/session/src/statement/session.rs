@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, mem::take, pin::pin, sync::Arc};
 
-use futures_util::{TryFutureExt as _, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use kotoba_isolation::{memory::LARGE_BYTES, replay::Transcript};
 use kotoba_node::handle::database::DatabaseState;
 use kotoba_query::{Error, Failure, Map, Monitor as _, Notification, Statement, Summary};
@@ -139,12 +139,13 @@ impl Session {
         text: &'a str,
         parameters: Map,
     ) -> BoxFuture<'a, Result<Vec<Arc<str>>, Error>> {
-        request(self.open.activity.clone(), async move {
+        Box::pin(async move {
             let activity = self.open.activity.clone().ok_or_else(|| not_open(self.failure.as_ref()))?;
             let memory = reserve_parameters(&activity, &parameters)?;
             let mut transaction = activity.within(pin!(self.take_transaction())).await?;
             let (mut statement, plan_memory) = transaction.manager.parse(&activity, text)?;
-            if self.transactions.target(&statement)? != &*self.database.name {
+            let leaves_system = activity.statement().count == 1 && self.open.terms.leave_system(&statement);
+            if self.transactions.target(&statement)? != &*self.database.name || leaves_system {
                 transaction = Box::pin(self.begin_elsewhere(&activity, &mut statement, text)).await?;
             }
             transaction.manager.authorize(&activity, &statement)?;
@@ -199,7 +200,7 @@ impl Session {
         result: u64,
         most: usize,
     ) -> BoxFuture<'_, Result<(Batch, Option<Summary>), Error>> {
-        request(self.open.activity.clone(), async move {
+        Box::pin(async move {
             let rows = self.open.results.get_mut(&result).ok_or_else(|| not_open(self.failure.as_ref()))?;
             let batch = rows.next(most).await?;
             self.open.transcript.on_rows(result, &batch.rows, rows.is_complete());
@@ -210,7 +211,7 @@ impl Session {
 
     /// Ends a result. What its statement writes is written, even where its rows are not wanted.
     pub fn close(&mut self, result: u64) -> BoxFuture<'_, Result<Summary, Error>> {
-        request(self.open.activity.clone(), async move {
+        Box::pin(async move {
             self.open.committed = None;
             let mut stream =
                 match self.open.results.remove(&result).ok_or_else(|| not_open(self.failure.as_ref()))? {
@@ -251,7 +252,7 @@ impl Session {
     ///
     /// After a conflict drivers pause for a second or more, so the transaction is [replayed](kotoba_isolation::replay) here if it can be.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<(), Error>> {
-        request(self.open.activity.clone(), async move {
+        Box::pin(async move {
             let open: Vec<u64> = self.open.results.keys().copied().collect();
             for result in open {
                 self.close(result).await?;
@@ -336,17 +337,6 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.release();
     }
-}
-
-/// A client's request within a transaction.
-fn request<'a, T>(
-    activity: Option<Arc<Activity>>,
-    work: impl Future<Output = Result<T, Error>> + Send + 'a,
-) -> BoxFuture<'a, Result<T, Error>> {
-    Box::pin(work.map_err(|error| match activity {
-        Some(activity) => activity.after_side_batches(error),
-        None => error,
-    }))
 }
 
 fn not_open(reason: Option<&Failure>) -> Error {

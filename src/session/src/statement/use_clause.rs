@@ -20,17 +20,21 @@ use crate::{
 impl TransactionManager {
     /// The database of a statement that was sent to this one. `system` is the default database, for reading and administration.
     pub(super) fn target<'a>(&'a self, statement: &'a Statement) -> Result<&'a str, Failure> {
-        // Released programs may write under both names of their only database, until an admin allows further ones.
-        let is_alias = || self.database().id.is_default() && !self.settings().allows_create_database();
-        match statement.database() {
-            Some(SYSTEM_NAME) if statement.is_read_only() || statement.is_administration() || is_alias() => {
+        if let Some(name) = statement.database()
+            && statement.chosen_database().is_none()
+            && name != &*self.database().name
+        {
+            let message = format!(
+                "A statement runs in one database, and only a part of this one names {name:.100}: begin the statement, and each part \
+                 after UNION or NEXT, with that USE."
+            );
+            return Err(Failure { code: Error::SEMANTIC, message });
+        }
+        match statement.chosen_database() {
+            Some(SYSTEM_NAME) if statement.is_read_only() || statement.is_administration() => {
                 Ok(DEFAULT_NAME)
             }
-            Some(SYSTEM_NAME) => Err(Failure {
-                code: "Neo.ClientError.Statement.AccessMode",
-                message: "The statement writes, and the database system takes no data: use another one."
-                    .into(),
-            }),
+            Some(SYSTEM_NAME) => Err(no_data_in_system()),
             Some(name) => Ok(name),
             // It may drop this database.
             None if statement.is_administration() => Ok(DEFAULT_NAME),
@@ -68,6 +72,13 @@ impl TransactionManager {
             freshness.bookmark = Bookmark(self.router.known().0);
         }
         freshness
+    }
+}
+
+pub(super) fn no_data_in_system() -> Failure {
+    Failure {
+        code: "Neo.ClientError.Statement.AccessMode",
+        message: "The statement writes, and the database system takes no data: use another one.".into(),
     }
 }
 

@@ -286,6 +286,7 @@ impl Requests {
             as_of: as_of.transpose().map_err(failure)?,
             timeout: options.timeout,
             only_reads: options.access == Access::Read || self.is_in_system,
+            is_in_system: self.is_in_system,
             is_administrative: options.access == Access::Write,
             ..chosen.into()
         })
