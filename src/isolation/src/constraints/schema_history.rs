@@ -53,7 +53,7 @@ impl SchemaHistory {
         let is_pristine = *current == Catalogue::default();
         let complete_from =
             self.complete_from.get_or_insert(if is_pristine { Timestamp::ZERO } else { timestamp });
-        for name in names(current).symmetric_difference(&names(next)) {
+        for name in &(&names_not_in(current, next) | &names_not_in(next, current)) {
             let mut definition =
                 Catalogue { version: 0, published: 0, retiring: Vec::new(), ..current.clone() };
             retain(&mut definition, |own| own == *name);
@@ -82,9 +82,11 @@ impl SchemaHistory {
     }
 }
 
-fn names(catalogue: &Catalogue) -> BTreeSet<&str> {
-    let rules = catalogue.rules.iter().map(|rule| rule.name.as_str());
-    rules.chain(catalogue.search_indexes.iter().map(|index| &*index.name)).collect()
+/// The names that another catalogue lacks, or defines differently: one transaction may replace an index.
+fn names_not_in<'a>(catalogue: &'a Catalogue, other: &Catalogue) -> BTreeSet<&'a str> {
+    let rules = catalogue.rules.iter().filter(|rule| !other.rules.contains(rule));
+    let indexes = catalogue.search_indexes.iter().filter(|index| !other.search_indexes.contains(index));
+    rules.map(|rule| rule.name.as_str()).chain(indexes.map(|index| &*index.name)).collect()
 }
 
 fn retain(catalogue: &mut Catalogue, is_kept: impl Fn(&str) -> bool) {

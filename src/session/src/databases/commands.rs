@@ -1,6 +1,6 @@
-//! `CREATE`, `ALTER`, `DROP`, `UNDROP` and `PURGE DATABASE`, and roles in single databases.
+//! `CREATE`, `ALTER`, `DROP`, `UNDROP` and `PURGE DATABASE`.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
 use kotoba_consensus::placement::{
@@ -11,7 +11,7 @@ use kotoba_consensus::placement::{
     },
 };
 use kotoba_isolation::errors::failure;
-use kotoba_node::users::{Change, Login};
+use kotoba_node::users::Login;
 use kotoba_query::{
     Error, Failure, IfExists, Value,
     databases::{DatabaseCommand, Options, Wait},
@@ -77,23 +77,7 @@ impl Databases {
                 self.wait_for(id, Wait::Default).await
             }
             DatabaseCommand::Purge { name, if_exists } => self.purge(&name, if_exists).await,
-            DatabaseCommand::Roles { is_granted, roles, databases, users } => {
-                let mut grants = BTreeSet::new();
-                for (role, name) in
-                    roles.iter().flat_map(|role| databases.iter().map(move |name| (role, name)))
-                {
-                    let id = self
-                        .directory()
-                        .named(&name.to_ascii_lowercase())
-                        .ok_or_else(|| DatabaseRef::name(name).not_found());
-                    grants.insert((id.map_err(failure)?, role.parse().map_err(failure)?));
-                }
-                self.require_level()?;
-                self.default
-                    .change_users(login, Change::Scoped { is_granted, grants, names: users })
-                    .await
-                    .map_err(failure)
-            }
+            DatabaseCommand::Roles { .. } => unreachable!("roles change with the users"),
         }
     }
 

@@ -1,16 +1,12 @@
-//! The rows of `SHOW DATABASES` and `SHOW USER PRIVILEGES`.
+//! The rows of `SHOW DATABASES`.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use kotoba_consensus::placement::database::{
     CopyJob, Database, DatabaseId, DatabaseStatus, LayoutId, SYSTEM_NAME,
 };
-use kotoba_node::users::{Login, refused};
-use kotoba_query::{
-    DateTime, Zone,
-    databases::{DatabaseInfo, RoleGrant},
-};
-use kotoba_rpc::{error::ClusterError, types::Role};
+use kotoba_node::users::Login;
+use kotoba_query::{DateTime, Zone, databases::DatabaseInfo};
 use tokio::time::timeout;
 
 use super::Databases;
@@ -75,31 +71,6 @@ impl Databases {
             .filter(|(id, _)| self.is_visible(*id, login))
             .map(|(_, branch)| branch.name.clone())
             .collect()
-    }
-
-    /// The roles of a user, or of the login's. Only an admin sees another's.
-    pub(crate) fn role_grants(
-        &self,
-        login: &Login,
-        user: Option<&str>,
-    ) -> Result<Vec<RoleGrant>, ClusterError> {
-        let (users, own, directory) = (&self.resources.users, login.name(), self.directory());
-        let user = user.unwrap_or(&own);
-        users.authorize(login, (user != own).then_some(Role::Admin), "listing another user's privileges")?;
-        let grant = |role: &Role, database: &str| RoleGrant {
-            user: user.to_owned(),
-            role: role.to_string(),
-            database: database.to_owned(),
-        };
-        if user.is_empty() {
-            return Ok(vec![grant(&Role::Admin, "*")]);
-        }
-        let accounts = users.accounts()?;
-        let account =
-            accounts.get(user).ok_or_else(|| refused(format!("user {user:.100} does not exist")))?;
-        let scoped = account.grants.iter().filter(|(id, _)| directory.is_open(*id));
-        let scoped = scoped.map(|(id, role)| grant(role, directory.name(*id)));
-        Ok(account.roles.iter().map(|role| grant(role, "*")).chain(scoped).collect())
     }
 }
 

@@ -3,7 +3,8 @@
 //! | module | role |
 //! |---|---|
 //! | `commands` | `CREATE DATABASE` and its like |
-//! | `listing` | `SHOW DATABASES` and `SHOW USER PRIVILEGES` |
+//! | `transaction` | keeps those and the commands about users for the commit |
+//! | `listing` | `SHOW DATABASES` |
 //! | `layouts` | moves clients to the current layout |
 //! | `copy` | drives branches and repartitioning |
 //! | `load` | takes a backup from a client |
@@ -21,6 +22,7 @@ mod load;
 mod pages;
 mod quota;
 mod supervisor;
+pub(crate) mod transaction;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

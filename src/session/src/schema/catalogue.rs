@@ -81,9 +81,6 @@ impl TransactionManager {
         kind: EntityKind,
         change: SchemaChange,
     ) -> Result<bool, Failure> {
-        if kind == EntityKind::Relationship {
-            self.require_change_rows("Indexes and constraints on relationships")?;
-        }
         let mut is_needed = Ok(false);
         let changing = self.record_and_change(|catalogue| {
             is_needed = change.is_needed(&catalogue.compared_for(kind));
@@ -121,31 +118,17 @@ impl TransactionManager {
         })
     }
 
-    /// A search index changes no result, so it is in force at once.
-    pub(crate) async fn create_search_index(
-        &self,
-        index: SearchIndex,
-        if_missing: bool,
-    ) -> Result<bool, Failure> {
+    /// Refuses a search index that some member could not read.
+    pub(crate) fn check_search_index(&self, index: &SearchIndex) -> Result<(), Failure> {
         self.require_change_rows(&format!("{} indexes", index.kind.name()))?;
-        if needs_level_10(&index) && self.router.handle.shared.level() < FeatureLevel::COMMIT_IDS {
+        if needs_level_10(index) && self.router.handle.shared.level() < FeatureLevel::COMMIT_IDS {
             let message = "The analyzer cjk needs feature level 10: upgrade all members".into();
             return Err(Failure { code: Error::SEMANTIC, message });
         }
-        let mut is_needed = Ok(false);
-        let changing = self.record_and_change(|catalogue| {
-            is_needed = index.is_needed(
-                if_missing,
-                &catalogue.search_indexes,
-                &Vec::from_iter(catalogue.rules.iter().map(Rule::index)),
-            );
-            catalogue.search_indexes.extend((is_needed == Ok(true)).then(|| index.clone()));
-        });
-        changing.await.map_err(failure)?;
-        is_needed
+        Ok(())
     }
 
-    fn require_change_rows(&self, subject: &str) -> Result<(), Failure> {
+    pub(crate) fn require_change_rows(&self, subject: &str) -> Result<(), Failure> {
         if self.router.handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
             return Ok(());
         }
@@ -156,7 +139,7 @@ impl TransactionManager {
     }
 
     /// Like [`Self::change_catalogue`], after the [`SchemaHistory`] has recorded what is about to change.
-    async fn record_and_change(
+    pub(super) async fn record_and_change(
         &self,
         mut change: impl FnMut(&mut Catalogue) + Send,
     ) -> Result<Catalogue, ClusterError> {
@@ -196,7 +179,7 @@ impl TransactionManager {
     }
 }
 
-struct SchemaDriver<'a>(&'a Arc<TransactionManager>);
+pub(super) struct SchemaDriver<'a>(pub(super) &'a Arc<TransactionManager>);
 
 impl SchemaEnvironment for SchemaDriver<'_> {
     fn catalogue(&self) -> Result<Catalogue, ClusterError> {

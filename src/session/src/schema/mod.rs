@@ -4,10 +4,13 @@
 //! |---|---|
 //! | `cache` | the catalogue as this node knows it |
 //! | `catalogue` | creates and drops indexes and constraints |
+//! | `draft`, `commit` | the schema changes of a transaction |
 //! | `control` | the control group's state, also on a node without a replica of it |
 //! | `registers` | compare-and-set in the meta group |
 
 pub(crate) mod cache;
 pub(crate) mod catalogue;
+mod commit;
 pub(crate) mod control;
+pub(crate) mod draft;
 pub(crate) mod registers;
