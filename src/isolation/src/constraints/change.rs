@@ -70,7 +70,7 @@ pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(
         }
     });
     // Another node may have decided first, on another snapshot.
-    if deciding.await?.rules.iter().any(|known| known.since == rule.since) {
+    if deciding.await?.rules.iter().any(|known| known.since == rule.since && known.is_constraint()) {
         return Ok(());
     }
     publish(cluster).await?;
