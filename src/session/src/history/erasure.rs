@@ -349,6 +349,14 @@ impl Transaction {
         erasure.calls.insert(request, survey);
         erasure.wait = erasure.wait.max(wait);
         if matches!(erasure.stage, Stage::Due) || is_unrehearsed {
+            let graphs = manager.drop_named_graphs_with_data().await?;
+            if !graphs.is_empty() {
+                let description = format!(
+                    "These named graphs are dropped, because their projections may repeat erased values: {}.",
+                    graphs.join(", ")
+                );
+                self.warn("History.NamedGraphsDropped", "Named graphs are dropped.", description);
+            }
             manager.erase(&self.activity, &erasure).await?;
             erasure.stage = Stage::Done(manager.home().await_scrubbed(erasure.wait).await?);
             let caught_up =
