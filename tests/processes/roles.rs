@@ -178,6 +178,7 @@ async fn commands_need_their_roles() {
     let expected = serde_json::json!({
         "users": ["admin", "editor", "guest", "new"],
         "roles": { "admin": ["admin"], "editor": ["editor"], "guest": [], "new": ["editor"] },
+        "database_roles": { "admin": {}, "editor": {}, "guest": {}, "new": {} },
     });
     assert_eq!(secured.command("admin", "user list --output json").await.json(), expected);
 
@@ -311,5 +312,65 @@ async fn below_their_feature_level_there_are_only_admins() {
         secured.client("admin").await.user_roles().await.unwrap(),
         [("admin".into(), vec![Role::Admin])].into()
     );
+    secured.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn roles_are_what_the_commands_print() {
+    let secured = Secured::start(1).await;
+    let mut admin = secured.driver("admin");
+    admin.ask(BEGIN, &[map(&[("db", text("system"))])]).unwrap();
+    for statement in [
+        "CREATE DATABASE shop",
+        "CREATE USER app IF NOT EXISTS SET PASSWORD 'open sesame'",
+        "GRANT ROLE editor ON DATABASE shop TO app",
+    ] {
+        assert!(admin.run(statement, &[]).unwrap().contains("contains-system-updates"), "{statement}");
+    }
+    assert!(
+        admin
+            .run("SHOW USER app PRIVILEGES YIELD graph RETURN DISTINCT graph", &[])
+            .unwrap()
+            .contains("shop")
+    );
+    admin.ask(COMMIT, &[]).unwrap();
+    let read = |user, database| secured.driver(user).run("MATCH (n) RETURN n", &[("db", text(database))]);
+    read("app", "shop").unwrap();
+    let refusal = read("app", "").unwrap_err();
+    assert!(refusal.contains("no role in the database neo4j (it is editor of shop"), "{refusal}");
+
+    secured.command("admin", "user add agent --new-password-file FILE").await.success();
+    secured.command("admin", "user add second --role admin --new-password-file FILE").await.success();
+    let listed = secured.command("second", "user list").await.success().stdout;
+    assert!(listed.contains("agent   -\n") && listed.contains("app     editor of shop\n"), "{listed}");
+
+    // These would leave the user its access.
+    for line in ["user revoke app reader", "user revoke reader reader --database shop"] {
+        secured.command("admin", line).await.refused(1, "KDB-0049");
+    }
+    let revoked = secured.command("admin", "user revoke app editor").await.success();
+    assert!(revoked.stderr.contains("Roles left: none"), "{revoked:?}");
+    assert!(read("app", "shop").unwrap_err().contains("DatabaseNotFound"));
+    secured.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn named_graphs_outlast_a_change_of_password_and_not_their_user() {
+    let secured = Secured::start(1).await;
+    let mut admin = secured.driver("admin");
+    let has_graph = |user| {
+        secured.driver(user).run("CALL gds.graph.list() YIELD graphName", &[]).unwrap().contains("bids")
+    };
+    admin.run("CREATE ()", &[]).unwrap();
+    let create = "USER reader SET PASSWORD 'open sesame'";
+    for replacement in [format!("DROP USER reader; CREATE {create}"), format!("CREATE OR REPLACE {create}")] {
+        secured.driver("reader").run("CALL gds.graph.project('bids', '*', '*')", &[]).unwrap();
+        admin.run(&format!("ALTER {create}"), &[]).unwrap();
+        assert!(has_graph("reader"));
+        for statement in replacement.split(';').chain(["GRANT ROLE reader TO reader"]) {
+            admin.run(statement, &[]).unwrap();
+        }
+        assert!(!has_graph("reader") && !has_graph("admin"), "{replacement}");
+    }
     secured.cluster.finish();
 }

@@ -7,7 +7,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use kotoba_client::{Client, Credentials, Role};
-use kotoba_rpc::error::ClusterError;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::json;
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Lists the users and their roles.
+    /// Lists the users and their roles, in all databases and in single ones.
     List {
         #[command(flatten)]
         connect: ConnectArgs,
@@ -29,15 +29,15 @@ pub(super) enum UserCommand {
     Add {
         #[command(flatten)]
         new: NewPasswordArgs,
-        /// What the user may do. The first user has to be an admin.
-        #[arg(long, value_parser = roles(), default_value = "admin")]
-        role: Role,
+        /// What the user may do [default: admin for the first user, and no role for any other].
+        #[arg(long, value_parser = roles())]
+        role: Option<Role>,
     },
     /// Changes a user's password.
     Password(NewPasswordArgs),
     /// Grants a user an additional role.
     Grant(RoleArgs),
-    /// Revokes a user's role.
+    /// Revokes a user's role: in the database that --database names, or else wherever the user has it.
     Revoke(RoleArgs),
     /// Removes a user.
     Remove {
@@ -77,28 +77,61 @@ fn roles() -> impl TypedValueParser<Value = Role> {
     PossibleValuesParser::new(Role::ALL.map(Role::name)).try_map(|name| name.parse::<Role>())
 }
 
+/// A user's roles.
+struct Roles {
+    everywhere: Vec<Role>,
+    by_database: BTreeMap<String, Vec<Role>>,
+}
+
+impl Roles {
+    async fn of(client: &Client, name: &str, everywhere: Vec<Role>) -> Result<Self, ClusterError> {
+        Ok(Self { everywhere, by_database: client.database_roles(name).await? })
+    }
+
+    /// Those that hold in a database, or in any.
+    fn within(&self, database: Option<&str>) -> impl Iterator<Item = Role> {
+        let scoped = self.by_database.iter().filter(move |(name, _)| database.is_none_or(|own| own == *name));
+        self.everywhere.iter().chain(scoped.flat_map(|(_, roles)| roles)).copied()
+    }
+
+    fn revoke(&mut self, role: Role, database: Option<&str>) {
+        self.everywhere.retain(|own| *own != role);
+        for (name, roles) in &mut self.by_database {
+            roles.retain(|own| *own != role || database.is_some_and(|database| database != name));
+        }
+    }
+
+    /// Such as `reader, editor of shop`. Without any it is empty.
+    fn text(&self) -> String {
+        let scoped = self.by_database.iter();
+        let scoped =
+            scoped.flat_map(|(name, roles)| roles.iter().map(move |role| format!("{role} of {name}")));
+        Vec::from_iter(self.everywhere.iter().map(ToString::to_string).chain(scoped)).join(", ")
+    }
+}
+
 fn scope(to: &ConnectArgs) -> String {
-    to.database_name()
-        .map(|name| format!(" in the database {name}. Roles for all databases are unchanged"))
-        .unwrap_or_default()
+    to.database_name().map_or_else(|| "in all databases".into(), |name| format!("in the database {name}"))
 }
 
 pub(super) async fn run(command: UserCommand) -> Result<ExitCode, ClusterError> {
     match command {
-        UserCommand::List { connect: to, output: form } => {
-            let users = connect(to).await?.user_roles().await?;
-            if users.is_empty() {
-                output::message("There are no users: nobody is asked for a password.");
-            }
-            let json = json!({ "users": Vec::from_iter(users.keys()), "roles": users });
-            output::print(form.output, &json, || listing(&users))?;
-        }
+        UserCommand::List { connect: to, output: form } => list(&connect(to).await?, &form).await?,
         UserCommand::Add { new: args, role } => {
-            let name = args.name.clone();
+            let (name, scope) = (args.name.clone(), scope(&args.connect));
             let (client, new) = prepare(args).await?;
-            client.add_user_with_role(new, role).await?;
+            let rights = match role.or(client.users().await?.is_empty().then_some(Role::Admin)) {
+                Some(role) => {
+                    client.add_user_with_role(new, role).await?;
+                    format!("with the role {role} {scope}")
+                }
+                None => {
+                    client.add_user(new).await?;
+                    format!("without a role: `kotoba-cluster user grant {name} ROLE` gives one")
+                }
+            };
             output::message(&format!(
-                "Added {name}, with the role {role}. Commands log on with --user {name}, or KOTOBA_USER={name}."
+                "Added {name}, {rights}. Commands log on with --user {name}, or KOTOBA_USER={name}."
             ));
         }
         UserCommand::Password(args) => {
@@ -109,13 +142,9 @@ pub(super) async fn run(command: UserCommand) -> Result<ExitCode, ClusterError> 
         UserCommand::Grant(RoleArgs { name, role, connect: to }) => {
             let scope = scope(&to);
             connect(to).await?.grant_role(&name, role).await?;
-            output::message(&format!("Granted {role} to {name}{scope}."));
+            output::message(&format!("Granted {role} to {name} {scope}."));
         }
-        UserCommand::Revoke(RoleArgs { name, role, connect: to }) => {
-            let scope = scope(&to);
-            connect(to).await?.revoke_role(&name, role).await?;
-            output::message(&format!("Revoked {role} from {name}{scope}."));
-        }
+        UserCommand::Revoke(args) => revoke(args).await?,
         UserCommand::Remove { name, last, connect: to } => {
             let client = connect(to).await?;
             if last { client.remove_last_user(&name).await } else { client.remove_user(&name).await }?;
@@ -125,16 +154,49 @@ pub(super) async fn run(command: UserCommand) -> Result<ExitCode, ClusterError> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// A line for each user. While all are admins it is just the name, as scripts for release 0.2 expect.
-fn listing(users: &BTreeMap<String, Vec<Role>>) -> String {
-    let shows_roles = users.values().any(|roles| *roles != [Role::Admin]);
+async fn list(client: &Client, form: &OutputArgs) -> Result<(), ClusterError> {
+    let mut users = BTreeMap::new();
+    for (name, everywhere) in client.user_roles().await? {
+        let roles = Roles::of(client, &name, everywhere).await?;
+        users.insert(name, roles);
+    }
+    if users.is_empty() {
+        output::message("There are no users: nobody is asked for a password.");
+    }
+    let json = json!({
+        "users": Vec::from_iter(users.keys()),
+        "roles": BTreeMap::from_iter(users.iter().map(|(name, roles)| (name, &roles.everywhere))),
+        "database_roles": BTreeMap::from_iter(users.iter().map(|(name, roles)| (name, &roles.by_database))),
+    });
     let width = users.keys().map(|name| name.chars().count()).max().unwrap_or(0);
-    let line = |(name, roles): (&String, &Vec<Role>)| match roles[..] {
-        _ if !shows_roles => name.clone(),
-        [] => format!("{name:width$}  -"),
-        _ => format!("{name:width$}  {}", Vec::from_iter(roles.iter().map(|role| role.name())).join(",")),
+    let line = |(name, roles): (&String, &Roles)| {
+        let roles = roles.text();
+        format!("{name:width$}  {}", if roles.is_empty() { "-" } else { &roles })
     };
-    Vec::from_iter(users.iter().map(line)).join("\n")
+    output::print(form.output, &json, || Vec::from_iter(users.iter().map(line)).join("\n"))
+}
+
+/// Says what the user has left, and fails where the command would do nothing although the user has the role's rights.
+async fn revoke(RoleArgs { name, role, connect: to }: RoleArgs) -> Result<(), ClusterError> {
+    let (scope, database) = (scope(&to), to.database_name().map(|name| name.to_ascii_lowercase()));
+    let (client, database) = (connect(to).await?, database.as_deref());
+    let everywhere = client.user_roles().await?.remove(&name).unwrap_or_default();
+    let mut roles = Roles::of(&client, &name, everywhere).await?;
+    let has_role = roles.within(database).any(|own| own == role);
+    if !has_role && let Some(higher) = roles.within(database).find(|own| *own > role) {
+        let what =
+            format!("user {name} has the rights of the role {role} by the role {higher}: revoke that one");
+        return Err(ClusterError::new(ErrorCode::UsersRefused, what));
+    }
+    client.revoke_role(&name, role).await?;
+    roles.revoke(role, database);
+    let done = match has_role {
+        true => format!("Revoked {role} from {name} {scope}"),
+        false => format!("There was no role {role} to revoke from {name} {scope}"),
+    };
+    let left = roles.text();
+    output::message(&format!("{done}. Roles left: {}.", if left.is_empty() { "none" } else { &left }));
+    Ok(())
 }
 
 async fn prepare(args: NewPasswordArgs) -> Result<(Client, Credentials), ClusterError> {

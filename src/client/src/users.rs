@@ -12,6 +12,8 @@ use tokio::time::timeout;
 
 use super::{Credentials, connection::Client, failure::Purpose};
 
+const CREATE_USER: &str = "CREATE USER $user SET PASSWORD $password";
+
 impl Client {
     /// The names of all users, in order.
     ///
@@ -52,20 +54,48 @@ impl Client {
         })
     }
 
-    /// Adds a user with a role.
+    /// A user's roles in single databases, by database.
     ///
     /// # Errors
-    /// Like [`Client::add_user`], and where the first user would be no admin. After an error the user may exist without a role.
+    /// Where there is no such user.
+    pub async fn database_roles(&self, name: &str) -> Result<BTreeMap<String, Vec<Role>>, ClusterError> {
+        let statement =
+            "SHOW USER $user PRIVILEGES YIELD graph, role WHERE graph <> '*' RETURN DISTINCT graph, role";
+        let mut roles = BTreeMap::<_, Vec<_>>::new();
+        for row in self.cypher(statement, &texts([("user", name)])).await?.rows {
+            let [Value::String(database), Value::String(role)] = &row[..] else {
+                return Err(ClusterError::new(
+                    ErrorCode::ProtocolVersion,
+                    "the privileges of a user cannot be read",
+                ));
+            };
+            roles.entry(database.to_string()).or_default().push(role.parse()?);
+        }
+        Ok(roles)
+    }
+
+    /// Adds a user with a role, in one transaction.
+    ///
+    /// # Errors
+    /// Like [`Client::add_user`], and where the first user would be no admin.
     pub async fn add_user_with_role(&self, new: Credentials, role: Role) -> Result<(), ClusterError> {
-        if role == Role::Admin {
-            return self.add_user(new).await;
+        if role == Role::Admin && self.shared.database.get().is_some() {
+            let what =
+                "the role admin holds for the whole cluster: name no database, or the role reader or editor";
+            return Err(ClusterError::new(ErrorCode::UsersRefused, what));
         }
         if self.users().await?.is_empty() {
-            return Err(ClusterError::new(ErrorCode::UsersRefused, "the first user has to be an admin"));
+            if role != Role::Admin {
+                return Err(ClusterError::new(ErrorCode::UsersRefused, "the first user has to be an admin"));
+            }
+            return self.change_user(new.user, Change::AddWithPassword(new.password)).await;
         }
-        let parameters = [("user", &*new.user), ("password", &new.password)];
-        self.run_command("CREATE USER $user SET PASSWORD $password", parameters).await?;
-        self.grant_role(&new.user, role).await
+        let parameters = texts([("user", &new.user), ("password", &new.password), ("role", role.name())]);
+        let mut node = self.statements().await?;
+        node.begin().await?;
+        node.query(CREATE_USER, &parameters).await?;
+        node.query(&format!("GRANT ROLE $role {}TO $user", self.scope()), &parameters).await?;
+        node.commit().await
     }
 
     /// Gives a user a role, beside those it has.
@@ -80,10 +110,11 @@ impl Client {
         .await
     }
 
-    /// Takes a role from a user, also on its open connections.
+    /// Takes a role from a user, also on its open connections: in this client's database if it was opened for one, and else in all.
     ///
     /// # Errors
-    /// Like [`Client::grant_role`], and where no admin would be left.
+    /// Like [`Client::grant_role`], where no admin would be left, and where the user would keep the role because it has it in all
+    /// databases.
     pub async fn revoke_role(&self, name: &str, role: Role) -> Result<(), ClusterError> {
         self.run_command(
             &format!("REVOKE ROLE $role {}FROM $user", self.scope()),
@@ -98,8 +129,7 @@ impl Client {
     }
 
     async fn run_command(&self, statement: &str, parameters: [(&str, &str); 2]) -> Result<(), ClusterError> {
-        let parameters = Map::from(parameters.map(|(name, text)| (name.into(), Value::String(text.into()))));
-        match self.cypher(statement, &parameters).await {
+        match self.cypher(statement, &texts(parameters)).await {
             Err(error) if error.code() == ErrorCode::Statement => {
                 let what = format!("roles need a node of this version, and this one says: {}", error.what());
                 Err(ClusterError::new(ErrorCode::ProtocolVersion, what))
@@ -108,17 +138,16 @@ impl Client {
         }
     }
 
-    /// Adds an admin. From the first user on the cluster serves users only.
+    /// Adds a user without a role. The first user is an admin, and from then on the cluster serves users only.
     ///
     /// # Errors
     /// Where the name is taken, or name or password cannot be used.
     pub async fn add_user(&self, new: Credentials) -> Result<(), ClusterError> {
-        if self.shared.database.get().is_some() {
-            let what =
-                "the role admin holds for the whole cluster: name no database, or the role reader or editor";
-            return Err(ClusterError::new(ErrorCode::UsersRefused, what));
+        if self.users().await?.is_empty() {
+            return self.add_user_with_role(new, Role::Admin).await;
         }
-        self.change_user(new.user, Change::AddWithPassword(new.password)).await
+        // During an upgrade, an older node would make an admin of any user that `ChangeUser` adds.
+        self.run_command(CREATE_USER, [("user", &new.user), ("password", &new.password)]).await
     }
 
     /// Gives a user another password. Connections that logged on with the old one are served no longer.
@@ -170,4 +199,8 @@ impl Client {
         let answer = timeout(patience, call).await.map_err(|_| purpose.no_answer(address))?;
         answer.map(tonic::Response::into_inner).map_err(|status| purpose.failure(&status, address))
     }
+}
+
+fn texts<const N: usize>(parameters: [(&str, &str); N]) -> Map {
+    Map::from(parameters.map(|(name, text)| (name.into(), Value::String(text.into()))))
 }
