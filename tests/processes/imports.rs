@@ -73,7 +73,7 @@ async fn a_dump_and_parquet_bring_the_graph_back() {
     let create = "CREATE CONSTRAINT one FOR (n:`A b`) REQUIRE n.k IS UNIQUE; CREATE FULLTEXT INDEX words FOR (n:B) ON EACH [n.t];
         CREATE (a:`A b`:B {k: -9223372036854775808, t: 'q\"\\\\;\\n:commit\\u0007', `x``y`: [1.0e21, 0.5], day: date('2024-01-31')}),
         (b {k: 2, at: localdatetime('2024-01-31T10:00:00.5')}), (a)-[:`K k` {w: 1}]->(b), (a)-[:`K k` {w: 1}]->(b)";
-    cluster.command(&["query", create]).await.success();
+    cluster.command(&["query", "--autocommit", create]).await.success();
     let (graph, schema) = (rows(&cluster, GRAPH).await, rows(&cluster, SCHEMA).await);
     assert!(
         cluster.command(&["export"]).await.success().stderr.contains("constraints and indexes left out: 2")

@@ -26,9 +26,13 @@ pub(crate) struct QueryArgs {
     /// The statement. Without one, and without --file, statements are read from standard input: each ends with a semicolon.
     #[arg(value_name = "STATEMENT", conflicts_with = "file")]
     pub(crate) statement: Option<String>,
-    /// Reads statements from a file. All of them are one transaction, unless it has :begin or :source.
+    /// Reads statements from a file. All of them are one transaction, unless it has :begin or :source, or uses several databases.
+    /// A transaction changes only one of these: data, indexes and constraints, or users and databases.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
+    /// Commits each statement of a script by itself, as cypher-shell does. After a failure the earlier ones stay.
+    #[arg(long)]
+    pub(crate) autocommit: bool,
     /// What $NAME stands for: NAME=TEXT, NAME:=JSON, 'NAME => EXPRESSION', or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(crate) parameters: Vec<String>,

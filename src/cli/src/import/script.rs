@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, process::ExitCode, sync::Arc};
 
 use kotoba_client::{Client, Part, Statements};
+use kotoba_consensus::placement::database::SYSTEM_NAME;
 use kotoba_query::{Map, Privilege, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode, of_statement},
@@ -111,7 +112,7 @@ pub(super) async fn run(
 /// Returns how many statements there are to run. `leftover` is a dump's temporary label, until a statement removes it.
 fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, ClusterError> {
     let (mut statements, mut begun, mut progress) = (0, None, Count::new("statements parsed"));
-    let mut needless = BTreeMap::new();
+    let (mut needless, mut is_in_system) = (BTreeMap::new(), false);
     for item in Script::new(text)? {
         let (line, item) = item?;
         let checked = match item {
@@ -124,8 +125,12 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
                 progress.one_more();
                 dialects::track_temporary_label(&text, leftover);
                 Statement::parse_for_any_database(&text)
-                    .map(drop)
                     .map_err(|error| of_statement(error.code, &error.message))
+                    .and_then(|_| if is_in_system { shell::check_in_system(&text) } else { Ok(()) })
+            }
+            Item::Command(Command::Use(name)) => {
+                is_in_system = name == SYSTEM_NAME;
+                Ok(())
             }
             Item::Command(Command::Begin) => {
                 begun.replace(line).map_or(Ok(()), |_| Err(wrong("a transaction is open already")))
@@ -138,9 +143,7 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
             }
             Item::Command(Command::Unknown(command)) => Err(shell::unknown(&command)),
             Item::Command(Command::Exit) => break,
-            Item::Command(
-                Command::Param(_) | Command::Use(_) | Command::Help | Command::History | Command::Nothing,
-            ) => Ok(()),
+            Item::Command(Command::Param(_) | Command::Help | Command::History | Command::Nothing) => Ok(()),
         };
         checked.map_err(at(format_args!("line {line}")))?;
     }
@@ -199,11 +202,13 @@ impl Runner {
         if std::mem::replace(&mut self.used, used) != self.used && !self.is_explicit {
             self.commit().await?;
         }
-        // A command takes effect by itself, so it must not be part of what is retried.
-        let is_alone = parsed
-            .is_some_and(|parsed| parsed.is_administration() || parsed.privilege() == Privilege::Schema)
-            || dialects::is_schema_command(&statement.text)
-            || (!self.is_explicit && statement.text.to_ascii_uppercase().contains("TRANSACTIONS"));
+        // These cannot share a transaction with the writes around them.
+        let is_alone = !self.is_explicit
+            && parsed.is_some_and(|parsed| {
+                parsed.is_administration()
+                    || parsed.privilege() == Privilege::Schema
+                    || parsed.needs_autocommit()
+            });
         if !is_alone {
             self.pending.push(statement);
             let bytes = || self.pending.iter().map(|statement| statement.text.len()).sum::<usize>();
@@ -211,9 +216,7 @@ impl Runner {
                 !self.is_explicit && (self.pending.len() == BATCH_STATEMENTS || bytes() >= BATCH_BYTES);
             return if is_full { self.commit().await } else { Ok(()) };
         }
-        if !self.is_explicit {
-            self.commit().await?;
-        }
+        self.commit().await?;
         let running = async {
             let (mut node, _) =
                 self.client.start(&statement.text, &statement.parameters, QueryOptions::default()).await?;

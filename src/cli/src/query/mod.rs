@@ -11,7 +11,7 @@ pub(super) mod shell;
 mod show;
 mod snapshot;
 
-use std::{io::IsTerminal as _, process::ExitCode, time::Duration};
+use std::{collections::BTreeSet, io::IsTerminal as _, process::ExitCode, time::Duration};
 
 use kotoba_client::{Client, Part, Statements};
 use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
@@ -83,15 +83,17 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     match scope {
         None => prompt::run(&client, shell).await?,
         Some(Scope::Single(item)) => _ = shell.run(item).await?,
-        Some(Scope::Whole) => {
+        Some(Scope::Whole(database)) if !args.autocommit => {
+            if let Some(name) = database {
+                shell.use_database(&name).await?;
+            }
             shell.begin().await?;
-            _ = shell
-                .run_all(items()?)
-                .await
-                .map_err(failed("the text has changed no node and no relationship"))?;
+            _ = shell.run_all(items()?).await.map_err(failed(
+                "the script is one transaction, and is rolled back (with --autocommit each statement is one)",
+            ))?;
             shell.commit().await?;
         }
-        Some(Scope::Each) => {
+        Some(Scope::Whole(_) | Scope::Each) => {
             _ = shell.run_all(items()?).await.map_err(failed("earlier transactions are committed"))?;
             if shell.is_in_transaction() {
                 return Err(ClusterError::new(
@@ -108,7 +110,8 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
 enum Scope {
     /// It has only this.
     Single(Item),
-    Whole,
+    /// All of it, in the database of the `:use` that it begins with.
+    Whole(Option<String>),
     /// Each statement, or what `:begin` opens.
     Each,
 }
@@ -116,12 +119,19 @@ enum Scope {
 impl Scope {
     fn of(items: impl Iterator<Item = Result<Located, ClusterError>>) -> Result<Self, ClusterError> {
         let (mut first, mut count, mut statements, mut has_own) = (None, 0, 0, false);
+        // What `:use` has chosen, and the databases of the statements. `None` is the one that the script begins in.
+        let (mut used, mut databases) = (None, BTreeSet::new());
         for item in items {
             let (line, item) = item?;
             let place = at(format!("line {line}"));
             match &item {
-                item if leaves_database(item) => has_own = true,
-                Item::Statement(_) => statements += 1,
+                Item::Statement(text) => {
+                    statements += 1;
+                    databases.insert(further_database(text).or_else(|| used.clone()));
+                }
+                Item::Command(Command::Use(name)) if used.is_some() || is_further(name) => {
+                    has_own |= used.replace(name.clone()).is_some() || statements > 0;
+                }
                 Item::Command(Command::Begin | Command::Source(_)) => has_own = true,
                 Item::Command(Command::Commit | Command::Rollback) if !has_own => {
                     return Err(place(shell::no_transaction()));
@@ -135,22 +145,22 @@ impl Scope {
         match first {
             None => Err(ClusterError::new(ErrorCode::Usage, "there is no statement")),
             Some(item) if count == 1 && !has_own => Ok(Self::Single(item)),
-            Some(_) => Ok(if statements > 1 && !has_own { Self::Whole } else { Self::Each }),
+            // No transaction spans two databases.
+            Some(_) if statements > 1 && !has_own && databases.len() == 1 => Ok(Self::Whole(used)),
+            Some(_) => Ok(Self::Each),
         }
     }
 }
 
-/// Whether a script names a further database. No transaction spans two.
-fn leaves_database(item: &Item) -> bool {
-    let is_further = |name: &str| !["", DEFAULT_NAME, SYSTEM_NAME].contains(&name);
-    match item {
-        Item::Command(Command::Use(name)) => is_further(name),
-        Item::Statement(text) if text.split_whitespace().any(|word| word.eq_ignore_ascii_case("USE")) => {
-            Statement::parse_for_any_database(text)
-                .is_ok_and(|statement| statement.database().is_some_and(is_further))
-        }
-        _ => false,
-    }
+fn is_further(database: &str) -> bool {
+    !["", DEFAULT_NAME, SYSTEM_NAME].contains(&database)
+}
+
+/// What a statement's `USE` names, unless every cluster has that database.
+fn further_database(text: &str) -> Option<String> {
+    text.split_whitespace().find(|word| word.eq_ignore_ascii_case("USE"))?;
+    let statement = Statement::parse_for_any_database(text).ok()?;
+    statement.chosen_database().filter(|name| is_further(name)).map(str::to_owned)
 }
 
 /// Prints a result as it comes.

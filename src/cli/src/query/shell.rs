@@ -8,7 +8,7 @@ use std::{
 
 use kotoba_client::{Client, Statements};
 use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
-use kotoba_query::{Identifier, Literal, Map};
+use kotoba_query::{Identifier, Literal, Map, Statement};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::{
@@ -53,6 +53,8 @@ pub(super) struct Shell<'s> {
     settings: Settings,
     encoding: Option<&'s str>,
     transaction: Transaction,
+    /// The last `:use` has named `system`.
+    is_in_system: bool,
     sources: usize,
 }
 
@@ -97,6 +99,19 @@ pub(crate) async fn switched(
     }
 }
 
+/// Refuses a write after `:use system`, which would go to the database that was used before.
+pub(crate) fn check_in_system(text: &str) -> Result<(), ClusterError> {
+    let writes_here = Statement::parse_for_any_database(text).is_ok_and(|statement| {
+        !statement.is_read_only() && !statement.is_administration() && statement.chosen_database().is_none()
+    });
+    if writes_here {
+        return Err(usage(
+            "the statement writes, and the database system takes no data: choose another with :use",
+        ));
+    }
+    Ok(())
+}
+
 impl<'s> Shell<'s> {
     pub(super) fn new(
         client: &'s Client,
@@ -110,6 +125,7 @@ impl<'s> Shell<'s> {
             settings,
             encoding,
             transaction: Transaction::None,
+            is_in_system: false,
             sources: 0,
         }
     }
@@ -161,12 +177,11 @@ impl<'s> Shell<'s> {
         Ok(ControlFlow::Continue(()))
     }
 
-    async fn use_database(&mut self, name: &str) -> Result<(), ClusterError> {
-        let Some(other) = switched(&self.client, name, self.is_in_transaction()).await? else {
-            return Ok(());
-        };
-
-        (self.client, self.settings.snapshot.after) = (other, Default::default());
+    pub(super) async fn use_database(&mut self, name: &str) -> Result<(), ClusterError> {
+        if let Some(other) = switched(&self.client, name, self.is_in_transaction()).await? {
+            (self.client, self.settings.snapshot.after) = (other, Default::default());
+        }
+        self.is_in_system = name == SYSTEM_NAME;
         Ok(())
     }
 
@@ -194,6 +209,9 @@ impl<'s> Shell<'s> {
         if let Some(why) = dialects::needless(statement) {
             output::message(&output::visible(&format!("left out, since {why}: {statement}")));
             return Ok(());
+        }
+        if self.is_in_system {
+            check_in_system(statement)?;
         }
         let mut progress = Progress::new();
         if !self.is_in_transaction() {
