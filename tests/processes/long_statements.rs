@@ -4,7 +4,7 @@ use std::{process::Command, sync::Arc};
 
 use kotoba_db_cluster::{
     Parameters,
-    client::{Client, ClientOptions, Credentials},
+    client::{Client, ClientOptions, Credentials, Role},
     query::Value,
 };
 use serde_json::json;
@@ -125,7 +125,7 @@ async fn removing_a_user_ends_that_users_statements_on_all_nodes() {
     let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     let ann =
         Client::connect_as(cluster.addresses(), options, Credentials::new("ann", PASSWORD)).await.unwrap();
-    ann.add_user(Credentials::new("bob", PASSWORD)).await.unwrap();
+    ann.add_user_with_role(Credentials::new("bob", PASSWORD), Role::Editor).await.unwrap();
     let log_on = |node: usize, user| Driver::log_on(&bolt[node], user, PASSWORD).unwrap();
     let (mut observer, mut kept, mut drivers) =
         (log_on(0, "ann"), log_on(1, "ann"), [0, 1, 2].map(|node| log_on(node, "bob")));
