@@ -147,6 +147,7 @@ impl TransactionManager {
             found.extend(request.targets.difference(&survey.unknown).cloned());
             erasure.calls.insert(request.clone(), survey);
         }
+        self.drop_named_graphs_with_data().await?;
         // The files and the archive may have an entity that is collected, so this runs in any case.
         self.current().erase(activity, &erasure).await?;
         Ok(erasure.calls.values().any(|survey| !survey.entities.is_empty()))
