@@ -145,6 +145,17 @@ async fn a_destroyed_database_is_archived_with_its_last_writes_and_erasures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_is_archived_when_it_returns_and_says_when_its_bytes_expire() {
+    let nodes = Archived::start(1, &[RARELY[0], "--archive-keep=30d"]).await;
+    rows(&nodes.client, "CREATE (:Person {name: 'Ann'}), (:Person {name: 'Bo'})").await;
+    let erase = "MATCH (p:Person {name: 'Ann'}) CALL db.erase(p) YIELD pending, archivedUntil \
+                 RETURN size(pending), duration.inDays(datetime() - duration('PT1H'), archivedUntil).days";
+    assert_eq!(rows(&nodes.client, erase).await, [[Value::Integer(0), Value::Integer(32)]]);
+    assert_eq!(names(&nodes.load("neo4j", "back").await).await, names(&nodes.client).await);
+    nodes.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_purge_waits_for_the_store_and_no_restore_has_what_was_erased_meanwhile() {
     let nodes = Archived::start(1, OFTEN).await;
     let acme = nodes.create("acme").await;
@@ -152,7 +163,9 @@ async fn a_purge_waits_for_the_store_and_no_restore_has_what_was_erased_meanwhil
     nodes.until_archived("acme").await;
     let away = nodes.cluster.path("unmounted");
     fs::rename(&nodes.archive, &away).unwrap();
-    rows(&acme, "MATCH (p:Person {name: 'Ann'}) CALL db.erase(p) YIELD nodes RETURN nodes").await;
+    let erase =
+        "MATCH (p:Person {name: 'Ann'}) CALL db.erase(p) YIELD pending RETURN pending = ['the archive']";
+    assert_eq!(rows(&acme, erase).await, [[Value::Boolean(true)]]);
     let last = names(&acme).await;
     rows(&nodes.client, "DROP DATABASE acme DESTROY DATA").await;
     let refusal = attempt(&nodes.client, "PURGE DATABASE acme").await.unwrap_err().what();

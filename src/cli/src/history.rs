@@ -175,7 +175,7 @@ pub(super) async fn erase(args: EraseArgs) -> Result<ExitCode, ClusterError> {
     })?;
     if !pending.is_empty() {
         output::message(&format!(
-            "still in the files of {}: each removes it when it can, and `status` tells",
+            "not yet erased in {}: each removes it when it can, and `status` tells",
             pending.join(", ")
         ));
     }

@@ -1,4 +1,4 @@
-//! Archives a database's last changes before a node stops or the database is purged.
+//! Archives a database's last changes before a node stops, the database is purged, or an erasure returns.
 //!
 //! Any number of archivers may work at once, so the node that needs the flush runs one itself, whether or not it leads.
 
@@ -73,6 +73,19 @@ impl Databases {
                 cause.unwrap_or_else(|| format!("they were not archived within {limit:.0?}"))
             );
         }
+    }
+
+    /// Archives a database's erasures, so that no restore returns their data. Returns whether that has succeeded within `limit`.
+    pub(crate) async fn archive_erasures(&self, home: &Arc<TransactionManager>, limit: Duration) -> bool {
+        let Some(service) = self.archive.get().filter(|_| home.has_erasure_log()) else { return true };
+        matches!(timeout(limit, Box::pin(service.flush(home))).await, Ok(Ok(())))
+    }
+
+    /// For how long at most the archive keeps what is deleted now. `None`: there is no archive. `Some(None)`: nothing expires.
+    pub(crate) fn archive_period(&self) -> Option<Option<Duration>> {
+        let config = &self.archive.get()?.config;
+        // The next full backup must pass the cutoff, and the expiry that finds it there follows a later one.
+        Some(config.keep.map(|keep| keep.saturating_add(config.full_interval.saturating_mul(2))))
     }
 
     /// Archives a dropped database to its end. It may be purged only after this has succeeded.

@@ -75,8 +75,6 @@ impl Databases {
         }));
         all
     }
-
-    }
 }
 
 /// Neo4j's names.

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join, join_all, try_join_all};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::placement::database::{Database, DatabaseId, DatabaseStatus, Directory};
 use kotoba_graph::mvcc::{HistoryQuery, Identity, ReadOp};
@@ -19,10 +19,12 @@ use tokio::time::{Instant, timeout_at};
 use super::erasure::{Erasure, Request, Target};
 use crate::{Transaction, TransactionManager, supervision::activity::Activity};
 
+const ARCHIVE: &str = "the archive";
+
 /// How far an erasure has come.
 #[derive(Debug, Default)]
 pub(super) struct Reach {
-    /// The nodes whose files may still have the data.
+    /// The nodes whose files may still have the data, and [`ARCHIVE`] if a restore may still return it.
     pub(super) pending: Vec<String>,
     /// The other databases in which something was erased.
     pub(super) erased_in: Vec<String>,
@@ -30,6 +32,8 @@ pub(super) struct Reach {
     pub(super) held_by: Vec<String>,
     /// The targets that only derived databases knew.
     pub(super) found: BTreeSet<Target>,
+    /// By when the erased bytes have left the archive, in microseconds since 1970.
+    pub(super) archived_until: Option<u64>,
 }
 
 /// Several dropped databases may have one name.
@@ -113,9 +117,13 @@ impl TransactionManager {
             }
         }
         let left = erasure.wait.saturating_sub(began.elapsed());
-        let pending =
-            try_join_all(Vec::from_iter(erased.iter().map(|manager| manager.await_scrubbed(left)))).await?;
-        reach.pending.extend(pending.into_iter().flatten().collect::<BTreeSet<_>>());
+        let scrubbing =
+            try_join_all(Vec::from_iter(erased.iter().map(|manager| manager.await_scrubbed(left))));
+        let archiving =
+            join_all(Vec::from_iter(erased.iter().map(|home| databases.archive_erasures(home, left))));
+        let (pending, archived) = join(scrubbing, archiving).await;
+        reach.pending.extend(pending?.into_iter().flatten().collect::<BTreeSet<_>>());
+        reach.pending.extend(archived.contains(&false).then(|| ARCHIVE.to_owned()));
         Ok(reach)
     }
 

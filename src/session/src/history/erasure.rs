@@ -26,13 +26,14 @@ use kotoba_isolation::{
 };
 use kotoba_query::{Error, Failure, Map, Statement, Value, excerpt};
 use kotoba_rpc::error::{ClusterError, ErrorCode, UNKNOWN_OUTCOME};
-use kotoba_runtime::Step;
+use kotoba_runtime::{Step, clock};
 use kotoba_txn::{Outcome, Timestamp};
 use tokio::time::Instant;
 
 use super::{
     derived::Reach,
     feed::{element_id, text},
+    point_in_time::{datetime, text_of},
     refusal,
 };
 use crate::{
@@ -368,7 +369,7 @@ impl Transaction {
                 self.warn("History.NamedGraphsDropped", "Named graphs are dropped.", description);
             }
             manager.erase(&self.activity, &erasure).await?;
-            let reach = Box::pin(manager.erase_derived(&erasure)).await?;
+            let mut reach = Box::pin(manager.erase_derived(&erasure)).await?;
             if !reach.erased_in.is_empty() {
                 let description =
                     format!("The entities were erased there too: {}.", reach.erased_in.join(", "));
@@ -380,6 +381,21 @@ impl Transaction {
                     reach.held_by.join(", ")
                 );
                 self.warn("History.StillHeld", "Related databases still have an entity.", description);
+            }
+            if let Some(period) = manager.databases()?.archive_period() {
+                let until = period.map(|period| clock::time_of_day().saturating_add(period).as_micros());
+                reach.archived_until = until.and_then(|micros| micros.try_into().ok());
+                let description = reach.archived_until.map_or_else(
+                    || "They stay there, because nothing expires without --archive-keep.".to_owned(),
+                    |micros| {
+                        format!("They expire there by {}, if the cluster runs until then.", text_of(micros))
+                    },
+                );
+                self.warn(
+                    "History.BytesArchived",
+                    "Older backups in the archive have the erased bytes.",
+                    description,
+                );
             }
             erasure.stage = Stage::Done(reach);
         }
@@ -395,6 +411,7 @@ impl Transaction {
             list(&reach.pending),
             list(&reach.erased_in),
             list(&reach.held_by),
+            reach.archived_until.map_or(Value::Null, datetime),
         ];
         self.effects().erasure = Some(erasure);
         Ok(row)

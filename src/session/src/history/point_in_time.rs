@@ -135,13 +135,13 @@ pub fn cursor(position: FeedPosition, cluster: &str) -> String {
     format!("{CURSOR}:{}:{}", short(cluster), BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
 }
 
-fn datetime(micros: u64) -> Value {
+pub(super) fn datetime(micros: u64) -> Value {
     let (seconds, nanoseconds) =
         ((micros / MICROS_PER_SECOND).cast_signed(), (micros % MICROS_PER_SECOND) as u32 * 1000);
     Value::DateTime(DateTime { seconds, nanoseconds, zone: Zone::Offset(0) })
 }
 
-fn text_of(micros: u64) -> String {
+pub(super) fn text_of(micros: u64) -> String {
     temporal::to_text(&datetime(micros)).unwrap_or_default()
 }
 
