@@ -162,7 +162,8 @@ mod tests {
         }
         let read = |(path, _): (PathBuf, u64)| {
             let reader =
-                SerializedFileReader::new(File::open(directory.path().join(&path)).unwrap()).unwrap();
+                SerializedFileReader::new(std::fs::File::open(directory.path().join(&path)).unwrap())
+                    .unwrap();
             let cells = |row: ::parquet::record::Row| {
                 Vec::from_iter(row.get_column_iter().skip(2).map(|(name, cell)| format!("{name}={cell}")))
                     .join(" ")
