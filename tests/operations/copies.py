@@ -154,7 +154,7 @@ def a_branch_is_independent(cluster, driver):
 def a_backup_becomes_a_database(cluster, driver):
     then, before = column(driver, None, "CALL db.timestamp()")[0], alone(driver, None, SUMMARY)
     column(driver, None, "MATCH ()-[r {k: 1}]->() DELETE r")
-    cluster.run("backup", cluster.directory / "saved")
+    cluster.run("backup", cluster.directory / "saved", "--database=neo4j")
     cluster.run("load", cluster.directory / "saved", "earlier", f"--as-of={then}")
     assert alone(driver, "earlier", SUMMARY) == before != alone(driver, None, SUMMARY)
     cluster.run("load", cluster.directory / "saved", "loaded", "--partitions=2")
@@ -213,7 +213,7 @@ def two_replicas_lose_their_tables(cluster, driver):
 def a_repartitioned_database_is_recovered(cluster, driver):
     folder, before = cluster.directory, alone(driver, None, SUMMARY)
     cluster.kill(*range(NODES))
-    (folder / "plan").write_text(cluster.run("recover", "plan", *(folder / f"n{node}" for node in range(NODES))).splitlines()[0])
+    (folder / "plan").write_text(cluster.run("recover", "plan", "--database=neo4j", *(folder / f"n{node}" for node in range(NODES))).splitlines()[0])
     cluster.run("recover", "apply", "--plan", folder / "plan", "--confirm=nothing is missing", folder / "recovered")
     for backup in ["saved", "recovered"]:
         cluster.restore(backup)

@@ -190,7 +190,8 @@ def the_command_line(cluster, driver):
     assert column(driver, "copy", "MATCH (s:Script) RETURN count(s)") + column(driver, None, COUNT) == [2, 0]
     assert "KDB-0053" in cluster.run("status", "--database=nothing", fails=True)
     assert "queued" in cluster.run("node", "create", "--consistency=eventual", "--database=copy", fails=True)
-    assert "the other 3" in cluster.run("backup", cluster.directory / "default")
+    cluster.run("backup", cluster.directory / "all")
+    assert len(list((cluster.directory / "all/databases").iterdir())) == 3
 
 
 def erasures_in_two_databases_at_once(cluster, driver):

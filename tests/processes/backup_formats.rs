@@ -20,9 +20,9 @@ use crate::harness::{Cluster, channel};
 type Format = (u8, u32);
 const RELEASE_0_1: Format = (1, 1);
 const RELEASE_0_2: Format = (2, 6);
-/// The registers after three changes, in the format of release 0.2, up to the writers' random ids: a claim of ids, a record in the
-/// schema's history, which is left out, and one index.
-const REGISTERS: &str = "0301000e000001016900014c01017800000103";
+/// The registers with one index, in the format of release 0.2, between the count of all changes and that of the index's change. The claim
+/// of ids, the schema's history and the members' keys are left out.
+const REGISTERS: &str = "01000e000001016900014c010178000001";
 
 async fn fetch(node: &Channel, stated: Option<&str>) -> Result<Format, String> {
     let mut request = Request::new(v1::BackupPartitionRequest { partition: 0 });
@@ -67,7 +67,7 @@ async fn a_client_gets_a_format_that_it_reads_or_the_version_that_it_needs() {
         let begun = TransactionServiceClient::new(connect(0)).begin_backup(v1::BeginBackupRequest {}).await;
         let registers = begun.unwrap().into_inner().registers;
         if obstacle == Some("indexes") {
-            assert_eq!(&hex::encode(registers)[..REGISTERS.len()], REGISTERS);
+            assert_eq!(&hex::encode(&registers[1..])[..REGISTERS.len()], REGISTERS);
         }
         assert_eq!(fetch(&connect(1), None).await, Ok(RELEASE_0_2), "{statement}");
         match (as_release_0_1(&cluster).await, obstacle) {

@@ -187,13 +187,19 @@ async fn a_directory_of_another_cluster_neither_joins_nor_harms() {
     cluster.kill(last);
     let (own, kept) = (cluster.nodes[last].data_dir.clone(), cluster.path("kept"));
     fs::rename(&own, &kept).expect("directories of ours");
-    // Under the same name and address, a cluster of its own.
+    // Under the same name and address, a cluster of its own. It would rejoin if the others dialled it meanwhile.
+    (0..last).for_each(|node| cluster.pause(node));
     cluster.launch_alone(last);
     eventually("lone cluster", WAIT_TIMEOUT, async || {
         let status = cluster.status_of(last).await?;
         if status.serving { Ok(()) } else { Err(format!("{:?}", status.waiting_for)) }
     })
     .await;
+    // Without this file it is like a restored cluster, which does not stop when it is dialled.
+    cluster.kill(last);
+    fs::remove_file(own.join("standalone")).expect("a file of ours");
+    (0..last).for_each(|node| cluster.resume(node));
+    cluster.launch_alone(last);
     eventually("log line about another cluster", WAIT_TIMEOUT, async || {
         let told = |line: &str| line.contains("in cluster") && line.contains(&id);
         let said = |node| cluster.log_of(node).lines().any(|line| line.contains("no stream") && told(line));

@@ -131,7 +131,7 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     assert!(by_key.stdout.contains(&counters[0].cid), "{by_key:?}");
     assert_eq!(cluster.terminate(learner).await, 0);
 
-    for (options, expected) in [(&[][..], [1, 2]), (&["--consistent"], [1, 1])] {
+    for (options, expected) in [(&["--partial"], [1, 2]), (&["--consistent"], [1, 1])] {
         let said = recover(&cluster, learner, options).await;
         assert!(!said.contains(": 0 versions"), "{said}");
         cluster.wipe(0);
@@ -264,7 +264,7 @@ async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
     let is_learner = cluster.nodes[node].id == "far";
     let partitions = planned.json()["partitions"].as_array().expect("a list").len();
     assert!(
-        planned.stderr.contains("the learner in") == is_learner && planned.stderr.contains("--consistent"),
+        planned.stderr.contains("the learner in") == is_learner && planned.stderr.contains("--consistent") == (partitions > 1),
         "{}",
         planned.stderr
     );
@@ -283,5 +283,8 @@ async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
         &format!("{partitions} partitions may lack their latest writes"),
         &backup,
     ];
+    if partitions > 1 {
+        run(&line).await.refused(2, "KDB-0001");
+    }
     run(&[&line, options].concat()).await.success().stderr
 }

@@ -30,6 +30,7 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
         format!("--address={listen}"),
         format!("--advertised-address={named}"),
         "--log-format=json".into(),
+        "--insecure".into(),
     ]);
     cluster.launch(0);
     cluster.launch_with(1, &[&line[..], &["--when-removed=wait".into()]].concat());

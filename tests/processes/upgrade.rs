@@ -111,7 +111,8 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     }
 
     let text = |path: &Path| path.to_str().expect("a path of ours").to_owned();
-    for (level, formats) in [("9", [2, 6]), ("10", [4, 10])] {
+    // A backup with a timestamp has format 3 at least, and is restored at the highest level.
+    for (level, formats) in [("9", [3, HIGHEST_LEVEL.into()]), ("10", [4, HIGHEST_LEVEL.into()])] {
         let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(&format!("{name}-{level}")));
         cluster.command(&["backup", &text(&backup), "--feature-level", level]).await.success();
         let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];

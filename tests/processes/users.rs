@@ -45,10 +45,13 @@ async fn once_there_are_users_only_they_are_served() {
     }
     cluster.command(&["verify", "--user", "ann", "--password-file", &file]).await.success();
 
-    // A node with an empty disk comes back by itself, and is never open meanwhile.
+    // A node with an empty disk comes back on an admin's word, and is never open meanwhile.
     cluster.kill(2);
     cluster.wipe(2);
     cluster.launch(2);
+    cluster.until_said(2, "member add n3").await;
+    let add = ["member", "add", "n3", &cluster.nodes[2].address, "--no-wait", "--user", "ann", "--password-file", &file];
+    cluster.command(&add).await.success();
     eventually("the node asks for a password", WAIT_TIMEOUT, async || {
         let asked =
             service(&cluster.nodes[2].address).get_cluster_config(v1::GetClusterConfigRequest {}).await;
