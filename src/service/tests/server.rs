@@ -98,6 +98,17 @@ impl Site {
 }
 
 #[tokio::test]
+async fn a_new_directory_is_closed_to_other_accounts() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let site = Site::new(17_900, 1);
+    let config = site.config(1);
+    let server = Server::<Sum>::open(config.clone()).await.unwrap();
+    assert_eq!(fs::metadata(&config.directory).unwrap().permissions().mode() & 0o777, 0o700);
+    server.shut_down().await;
+}
+
+#[tokio::test]
 async fn three_members_with_tls_become_five_and_refuse_strangers() {
     let site = Site::new(17_100, 3);
     let [ca, certificate, key] = site.certificates("own", |_| {});

@@ -30,7 +30,6 @@ pub fn free_bytes(directory: &Path) -> io::Result<u64> {
 }
 
 /// Creates a directory that only its owner can enter. An empty one that exists is closed to others, and keeps its group's rights.
-#[cfg(feature = "node")]
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 

@@ -22,6 +22,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
+use tokio_rustls::rustls::crypto::ring;
 use tokio_stream::{StreamExt as _, wrappers::UnboundedReceiverStream};
 use tonic::{
     Request, Response, Status, Streaming,
@@ -125,6 +126,9 @@ impl Transport {
             .initial_connection_window_size(WINDOW_BYTES);
         let mut tls = None;
         if let Security::Tls { ca, certificate, key } = &config.security {
+            // Tonic's server takes the process's default provider. Without one, rustls installs the only one that is compiled in, and
+            // panics if there are two. An error means that the application has installed its own, which does as well.
+            _ = ring::default_provider().install_default();
             let authority = Certificate::from_pem(read_pem(ca).await?);
             let identity = Identity::from_pem(read_pem(certificate).await?, read_pem(key).await?);
             let own = ServerTlsConfig::new()

@@ -57,13 +57,13 @@ impl fmt::Display for LockError {
 impl std::error::Error for LockError {}
 
 impl DataDirLock {
-    /// Locks a directory, which is created where it is not there.
+    /// Locks a directory. One that is not there is created, for its owner alone.
     ///
     /// # Errors
     /// Where another process holds it, or it cannot be written.
     pub fn acquire(directory: &Path) -> Result<Self, LockError> {
         let io_error = |error| LockError::Io { directory: directory.to_owned(), error };
-        fs::create_dir_all(directory).map_err(io_error)?;
+        fs::create_private_dir(directory).map_err(io_error)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(directory.join(LOCK_FILE)).map_err(io_error)?;
