@@ -5,13 +5,14 @@
 //! - When one poll exceeds [`INLINE_MAX`], the checkpoint *detaches* the thread: the worker's other tasks move to another one.
 //! - When its polls add up to `LONG`, the job moves to a thread of its own.
 //! - Jobs on their own threads take turns on a few CPU `slots`, inside their checkpoints.
-//! - Threads are bounded. Long jobs without one share one poll per round of the event loop, and fail if such a poll overruns.
+//! - `threads` are bounded, and shared among tenants. Long jobs without one share one poll per round of the event loop, and fail if such a poll overruns.
 //!
 //! A current-thread runtime cannot detach, so its jobs start on their own threads; [`attempt`] spares repeatable work that hop.
 
 mod slots;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod turn;
 
 use std::{
@@ -36,6 +37,7 @@ use tokio::{
 pub use self::turn::{attempt, checkpoint, fork_join};
 use self::{
     slots::Slots,
+    threads::{ThreadPermit, Threads},
     turn::{Signal, Turn},
 };
 use super::tasks::{AnyOutput, AnyWork, JoinSet, downcast, erase, spawn_erased};
@@ -52,7 +54,8 @@ const IDLE_MAX: Duration = Duration::from_millis(50);
 pub struct Scheduler {
     runtime: Handle,
     can_detach: bool,
-    threads: Arc<Semaphore>,
+    is_closed: AtomicBool,
+    threads: Arc<Threads>,
     /// Threads kept for jobs that are in the middle of a poll, and so cannot do without one.
     threads_reserved: usize,
     slots: Arc<Slots>,
@@ -85,7 +88,8 @@ impl Scheduler {
         Arc::new(Self {
             can_detach: runtime.runtime_flavor() == RuntimeFlavor::MultiThread,
             runtime,
-            threads: Arc::new(Semaphore::new(threads_max)),
+            is_closed: AtomicBool::new(false),
+            threads: Threads::new(threads_max),
             threads_reserved: threads_max.saturating_sub(4 * cpus).max(threads_max / 2),
             slots: Slots::new(cpus.saturating_sub(spare_cpus).max(1)),
             turnstile: Mutex::new(()),
@@ -100,7 +104,7 @@ impl Scheduler {
 
     /// Cancels all jobs, now and from now on.
     pub fn close(&self) {
-        self.threads.close();
+        self.is_closed.store(true, Relaxed);
     }
 
     /// A runner for a task of this runtime. A detached job blocks that task: `on_detach` is the chance to hand its other
@@ -167,9 +171,9 @@ impl Scheduler {
         self.runtime.spawn_blocking(work)
     }
 
-    fn spare_thread(&self) -> Option<OwnedSemaphorePermit> {
-        let has_spare = !self.can_detach || self.threads.available_permits() > self.threads_reserved;
-        has_spare.then(|| Arc::clone(&self.threads).try_acquire_owned().ok())?
+    fn spare_thread(&self, tenant: u32) -> Option<ThreadPermit> {
+        let kept = if self.can_detach { self.threads_reserved } else { 0 };
+        (!self.is_closed.load(Relaxed)).then(|| self.threads.try_acquire_spare(tenant, kept))?
     }
 }
 
@@ -193,7 +197,7 @@ impl Drop for JobGuard {
 
 impl Job {
     fn is_cancelled(&self) -> bool {
-        self.is_cancelled.load(Relaxed) || self.scheduler.threads.is_closed()
+        self.is_cancelled.load(Relaxed) || self.scheduler.is_closed.load(Relaxed)
     }
 }
 
@@ -244,7 +248,7 @@ impl<T: Send + 'static> Work<T> {
             if self.turn.thread.is_some() {
                 // Staying on the detached thread lets the allocator reuse what the job frees.
                 progress = block_in_place(|| self.drive());
-            } else if let Some(permit) = scheduler.spare_thread() {
+            } else if let Some(permit) = scheduler.spare_thread(self.turn.tenant) {
                 self.turn.thread = Some(permit);
                 let driving = scheduler.spawn_blocking(Box::new(move || Box::new((self.drive(), self))));
                 // A runtime that shuts down drops this task next.

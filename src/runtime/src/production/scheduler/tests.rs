@@ -3,9 +3,9 @@ use tokio::{runtime::Builder, sync::mpsc};
 use super::*;
 use crate::{Interrupt, Step};
 
-fn spin() -> Interrupt {
+fn spin(tenant: u32) -> Interrupt {
     loop {
-        if let Err(interrupt) = checkpoint(Step::Short, 0, &|| false) {
+        if let Err(interrupt) = checkpoint(Step::Short, tenant, &|| false) {
             return interrupt;
         }
     }
@@ -27,7 +27,7 @@ fn endless_polls_leave_the_runtime_free_are_bounded_and_can_be_cancelled() {
                 scheduler.spawn_client(|runner| {
                     runner.run(Box::pin(async move {
                         report.send(None).unwrap();
-                        report.send(Some(spin())).unwrap();
+                        report.send(Some(spin(0))).unwrap();
                     }))
                 })
             };
@@ -56,6 +56,23 @@ fn endless_polls_leave_the_runtime_free_are_bounded_and_can_be_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_tenant_gets_a_thread_while_another_holds_all() {
+    const THREADS: usize = 4;
+    let scheduler = Scheduler::new(THREADS, 1);
+    let (report, mut reports) = mpsc::unbounded_channel();
+    let start = |_| {
+        let report = report.clone();
+        scheduler.spawn_client(|runner| runner.run(Box::pin(async move { _ = report.send(spin(1)) })))
+    };
+    let _jobs: Vec<_> = (0..=THREADS).map(start).collect();
+    assert_eq!(reports.recv().await, Some(Interrupt::NoThread));
+    for (tenant, expected) in [(1, Err(Interrupt::NoThread)), (2, Ok(()))] {
+        let long = async move { checkpoint(Step::Long, tenant, &|| false) };
+        assert_eq!(scheduler.spawn(Box::pin(long)).await, Some(expected));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_short_job_runs_on_the_worker() {
     let thread = || async { std::thread::current().id() };
     let worker = tokio::spawn(thread()).await.ok();
@@ -64,7 +81,7 @@ async fn a_short_job_runs_on_the_worker() {
 
 #[tokio::test]
 async fn an_attempt_tells_an_overrun_from_other_errors() {
-    assert_eq!(attempt(std::pin::pin!(async { Err::<(), _>(spin()) })).await, None);
+    assert_eq!(attempt(std::pin::pin!(async { Err::<(), _>(spin(0)) })).await, None);
     assert_eq!(attempt(std::pin::pin!(async { Err::<(), _>(7) })).await, Some(Err(7)));
 }
 

@@ -14,12 +14,12 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit},
+    sync::Notify,
     task::{block_in_place, yield_now},
     time::Instant,
 };
 
-use super::{INLINE_MAX, Job, slots::Slot};
+use super::{INLINE_MAX, Job, slots::Slot, threads::ThreadPermit};
 use crate::{Interrupt, Step, clock};
 
 /// How long a job keeps a CPU slot before it queues again.
@@ -39,8 +39,10 @@ pub(super) struct Turn {
     /// Time spent computing before `resumed`.
     pub(super) used: Duration,
     resumed: Instant,
+    /// As of the last checkpoint.
+    pub(super) tenant: u32,
     /// Held while the job has its thread to itself.
-    pub(super) thread: Option<OwnedSemaphorePermit>,
+    pub(super) thread: Option<ThreadPermit>,
     pub(super) slot: Option<Slot>,
     /// The thread's CPU time when this poll first found no thread free.
     refused_at: Option<Duration>,
@@ -56,13 +58,15 @@ pub fn checkpoint(step: Step, tenant: u32, gives_up: &dyn Fn() -> bool) -> Resul
 /// Runs `worker` on the calling job's thread and on spare ones, `threads` at most. Each takes a CPU slot in its checkpoints.
 pub fn fork_join(threads: usize, worker: &(dyn Fn() + Sync)) {
     let helpers = CURRENT.with_borrow(|turn| {
-        let Some(Turn { job: Some(job), thread: Some(_), used, .. }) = turn else { return Vec::new() };
+        let Some(Turn { job: Some(job), thread: Some(_), used, tenant, .. }) = turn else {
+            return Vec::new();
+        };
         let helper = |permit| Turn {
             thread: Some(permit),
             used: INLINE_MAX.max(*used),
             ..Turn::new(Some(Arc::clone(job)))
         };
-        (1..threads).map_while(|_| job.scheduler.spare_thread()).map(helper).collect()
+        (1..threads).map_while(|_| job.scheduler.spare_thread(*tenant)).map(helper).collect()
     });
     thread::scope(|scope| {
         for turn in helpers {
@@ -101,6 +105,7 @@ impl Turn {
             job,
             used: Duration::ZERO,
             resumed,
+            tenant: 0,
             thread: None,
             slot: None,
             refused_at: None,
@@ -143,11 +148,12 @@ impl Turn {
         if job.is_cancelled() {
             return Err(Interrupt::Cancelled);
         }
+        self.tenant = tenant;
         if self.thread.is_none() {
             if step != Step::Long && running < INLINE_MAX {
                 return Ok(());
             }
-            let permit = Arc::clone(&job.scheduler.threads).try_acquire_owned().ok();
+            let permit = job.scheduler.threads.try_acquire(tenant);
             self.thread = permit.filter(|_| job.scheduler.can_detach && detach());
             if self.thread.is_none() {
                 // CPU time: a short statement must not fail because the system preempted its thread.
