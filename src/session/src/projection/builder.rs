@@ -168,7 +168,7 @@ impl Builder {
                 kotoba_runtime::warn!(
                     "the graph does not fit in the projection's {} MiB, so statements read the store; next: raise \
                      --projection-memory",
-                    manager.projection.room() >> 20
+                    manager.projection.share() >> 20
                 );
                 self.discard(manager);
                 self.overflows += 1;
@@ -183,6 +183,9 @@ impl Builder {
         });
         let retained = self.retained.charge(manager);
         self.charge(manager, Some(retained));
+        if pause.is_none() && self.latest.is_some() {
+            manager.projection.claim_share();
+        }
         pause
     }
 
@@ -190,6 +193,7 @@ impl Builder {
         let bytes = self.feed.as_ref().map_or_else(ProjectionBytes::default, |feed| feed.sink.editor.bytes());
         manager.projection.charge(|usage| {
             usage.parts = [bytes.topology, bytes.columns, bytes.indexes, retained.unwrap_or(usage.parts[3])];
+            usage.is_building = self.latest.is_none() && bytes.total() > 0;
         });
     }
 
@@ -200,6 +204,7 @@ impl Builder {
         timestamp: Timestamp,
     ) -> Result<(), Interruption> {
         self.advance(manager, timestamp, None).await?;
+        self.shrink(manager).await?;
         self.add_indexes(manager).await?;
         match self.prepare_fence(manager).await {
             Some((fence, fresh)) => self.advance(manager, fresh, Some(fence)).await,
@@ -338,7 +343,7 @@ impl Builder {
         // A deleted node may take many edges with it.
         let is_large = found().count() > bound!(ENTITIES_IN_PLACE, 2)
             || found().any(|found| found.deleted && found.edge.is_none());
-        let bytes_max = manager.projection.room();
+        let bytes_max = manager.projection.share();
         let apply = move |feed: &mut ProjectionRefresher<ProjectionSink>| {
             feed.sink.allocated_ids.extend(batch.allocated_ids);
             for (request, response) in batch.responses {
@@ -356,6 +361,25 @@ impl Builder {
         if is_large {
             self.charge(manager, None);
         }
+        Ok(())
+    }
+
+    /// Evicts columns, or gives the projection up, if another database has claimed its share.
+    async fn shrink(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
+        if !manager.projection.must_shrink.swap(false, Relaxed) {
+            return Ok(());
+        }
+        let Some(latest) = self.latest.clone().filter(|latest| latest.through == self.feed().target()) else {
+            return Ok(());
+        };
+        let bytes_max = manager.projection.share().saturating_sub(self.feed().bytes());
+        if self.feed().sink.editor.bytes().total() <= bytes_max {
+            return Ok(());
+        }
+        if !self.with_feed(manager, true, move |feed| feed.sink.editor.shrink_to(bytes_max)).await? {
+            return Err(Interruption::TooLarge);
+        }
+        self.publish(manager, latest.admitted.clone(), true);
         Ok(())
     }
 
@@ -390,7 +414,7 @@ impl Builder {
         manager: &TransactionManager,
         mut keys: Vec<IndexKey>,
     ) -> Result<bool, ClusterError> {
-        let bytes_max = manager.projection.room().saturating_sub(self.feed().bytes());
+        let bytes_max = manager.projection.share().saturating_sub(self.feed().bytes());
         keys.retain(|key| self.feed().sink.editor.can_add_index(key, bytes_max));
         if keys.is_empty() {
             return Ok(false);
@@ -403,16 +427,11 @@ impl Builder {
         self.with_feed(manager, true, build).await.map(|()| true)
     }
 
-    /// Publishes the state after a complete round.
-    fn publish(&mut self, manager: &TransactionManager, admitted: GroupMap<Index>, has_new_index: bool) {
+    /// Publishes the state after a complete round. `is_reshaped`: it has gained indexes or lost columns.
+    fn publish(&mut self, manager: &TransactionManager, admitted: GroupMap<Index>, is_reshaped: bool) {
         let (previous, version) = (self.latest.take(), self.versions + 1);
-        let snapshot = ProjectionSnapshot::after_round(
-            self.feed(),
-            previous.as_deref(),
-            admitted,
-            has_new_index,
-            version,
-        );
+        let snapshot =
+            ProjectionSnapshot::after_round(self.feed(), previous.as_deref(), admitted, is_reshaped, version);
         if snapshot.version == version {
             self.versions = version;
             self.retained.add(&snapshot, snapshot.changes - previous.map_or(0, |previous| previous.changes));

@@ -69,6 +69,8 @@ pub(crate) struct ProjectionService {
     memory: Arc<ProjectionMemory>,
     /// Another database needs the memory.
     is_evicted: AtomicBool,
+    /// Another database needs the part of it that exceeds this one's share.
+    must_shrink: AtomicBool,
     status: watch::Sender<Status>,
     demand: watch::Sender<Demand>,
     /// Explicit transactions that may want a snapshot later. The builder stops at their timestamps.
@@ -133,6 +135,7 @@ impl ProjectionService {
             budget,
             memory,
             is_evicted: AtomicBool::new(false),
+            must_shrink: AtomicBool::new(false),
             status: watch::Sender::default(),
             demand: watch::Sender::default(),
             open: Mutex::default(),
