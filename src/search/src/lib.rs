@@ -32,6 +32,20 @@ pub type Checkpoint = u64;
 /// Writes files, beside further changes of the index.
 pub type SaveJob = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
+/// Counts a background merge against the node's limit, until it is dropped.
+pub type MergePermit = Box<dyn Send + Sync>;
+
+/// [`IndexWriter::put`] flushes by itself when its buffer exceeds this.
+pub const BUFFER_BYTES_MAX: usize = 4 << 20;
+
+/// Whether an index merges files in the background.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeState {
+    Idle,
+    Due,
+    Running,
+}
+
 /// Maintains the contents of one index. After an error it is to be dropped.
 pub trait IndexWriter: Send + Sync {
     /// Replaces an entity's entry by one for these properties. Returns whether that made a difference.
@@ -56,8 +70,40 @@ pub trait IndexWriter: Send + Sync {
         Ok(())
     }
 
+    /// The memory of changes that are not in the files yet.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+
+    /// Writes those changes between two checkpoints. Files that are left so are rebuilt.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn merge_state(&self) -> MergeState {
+        MergeState::Idle
+    }
+
+    /// Begins the merge that is due, beside further changes.
+    fn begin_merge(&mut self, _permit: MergePermit) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Frees the threads and the permit of a merge that has ended.
+    fn poll_merge(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The memory that grows with the index.
     fn bytes(&self) -> usize;
+
+    /// The segments whose files are mapped.
+    fn segments(&self) -> usize {
+        0
+    }
+
+    /// About the size of its files.
+    fn file_bytes(&self) -> u64;
 }
 
 /// A directory for index files.

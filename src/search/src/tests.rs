@@ -126,6 +126,54 @@ fn nothing_is_saved_into_the_reserve_of_the_disk() {
     }
 }
 
+#[cfg(feature = "fulltext")]
+#[test]
+fn small_commits_leave_few_segments_and_a_directory_has_one_writer() {
+    let (temporary, (index, value)) = (tempfile::tempdir().unwrap(), kinds().pop().unwrap());
+    let (mut writer, _) = open(&index, directory(temporary.path())).unwrap();
+    for round in 0..20 {
+        assert!(put(&mut *writer, round, value(round)) && put(&mut *writer, 100, value(100 + round)));
+        writer.commit(round.into()).unwrap();
+        assert!(writer.segments() <= 3 && writer.buffered_bytes() == 0);
+    }
+    assert_eq!(open(&index, directory(temporary.path())).err().unwrap().kind(), io::ErrorKind::ResourceBusy);
+    drop(writer);
+    let (mut writer, _) = open(&index, directory(temporary.path())).unwrap();
+    assert!((0..20).all(|entity| !put(&mut *writer, entity, value(entity))));
+    assert!(!put(&mut *writer, 100, value(119)));
+}
+
+#[cfg(feature = "fulltext")]
+#[test]
+fn a_large_merge_waits_for_a_permit_keeps_concurrent_changes_and_returns_the_permit() {
+    let (temporary, (index, _)) = (tempfile::tempdir().unwrap(), kinds().pop().unwrap());
+    let text = |seed: u32| {
+        let word =
+            |at: u32| blake3::hash(&[seed.to_le_bytes(), at.to_le_bytes()].concat()).to_hex().to_string();
+        Value::String(Vec::from_iter((0..100).map(word)).join(" ").into())
+    };
+    let (mut writer, _) = open(&index, directory(temporary.path())).unwrap();
+    for round in 0..8 {
+        assert_eq!(writer.merge_state(), MergeState::Idle);
+        assert!((150 * round..150 * (round + 1)).all(|entity| put(&mut *writer, entity, text(entity))));
+        writer.commit(1).unwrap();
+    }
+    assert_eq!((writer.merge_state(), writer.segments()), (MergeState::Due, 8));
+    let (permit, returned) = std::sync::mpsc::channel::<()>();
+    writer.begin_merge(Box::new(permit)).unwrap();
+    assert!(put(&mut *writer, 0, Value::Null) && put(&mut *writer, 1, text(5000)));
+    writer.commit(2).unwrap();
+    while writer.merge_state() == MergeState::Running {
+        std::thread::yield_now();
+        writer.poll_merge().unwrap();
+    }
+    assert!(returned.recv().is_err());
+    drop(writer);
+    let (mut writer, checkpoint) = open(&index, directory(temporary.path())).unwrap();
+    assert_eq!((checkpoint, writer.segments()), (Some(2), 2));
+    assert_eq!(Vec::from_iter((0..1200).filter(|entity| put(&mut *writer, *entity, text(*entity)))), [0, 1]);
+}
+
 #[cfg(feature = "hnsw")]
 #[test]
 fn the_graph_finds_most_neighbours_and_nothing_that_is_gone() {

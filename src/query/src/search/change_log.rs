@@ -9,6 +9,8 @@ use super::EntityKey;
 
 /// Keys and rounds that a log keeps. Older readers scan.
 const ENTRIES_MAX: usize = 1 << 15;
+/// The same while the node is short of memory.
+const ENTRIES_SHRUNK: usize = 1 << 8;
 
 /// The entities that have changed in the latest rounds of an index.
 #[derive(Debug)]
@@ -78,7 +80,25 @@ impl<Timestamp: Copy + Ord> ChangeLog<Timestamp> {
             self.entries += changes.entries();
             self.rounds.push_back(Round { since, through, changes });
         }
-        while self.entries > bound!(ENTRIES_MAX, 4)
+        self.forget(bound!(ENTRIES_MAX, 4), through);
+    }
+
+    /// Frees memory. The log still reaches back to `kept` if it did.
+    pub fn shrink(&mut self, kept: Timestamp) {
+        self.forget(ENTRIES_SHRUNK, kept);
+        self.rounds.shrink_to(2 * self.rounds.len());
+    }
+
+    /// About the memory that it holds.
+    pub fn bytes(&self) -> usize {
+        let entries = self.entries + self.open.as_ref().map_or(0, Changes::entries);
+        entries * size_of::<EntityKey>() + self.rounds.capacity() * size_of::<Round<Timestamp>>()
+    }
+
+    /// Drops the oldest rounds that end by `last`, until no more than `entries_max` are left.
+    fn forget(&mut self, entries_max: usize, last: Timestamp) {
+        while self.entries > entries_max
+            && self.rounds.front().is_some_and(|oldest| oldest.through <= last)
             && let Some(oldest) = self.rounds.pop_front()
         {
             (self.floor, self.entries) = (oldest.through, self.entries - oldest.changes.entries());
@@ -112,6 +132,20 @@ mod tests {
 
     fn key(entity: u8) -> EntityKey {
         EntityKey::of_node([entity; 32])
+    }
+
+    #[test]
+    fn a_log_shrinks_only_behind_the_timestamp_that_is_kept() {
+        let mut log = ChangeLog::new(0);
+        for round in 1..=10 {
+            (0..200).for_each(|entity| log.record(key(entity), true));
+            log.end_round(round);
+        }
+        let full = log.bytes();
+        log.shrink(4);
+        assert!(log.reaches(4) && !log.reaches(3));
+        log.shrink(10);
+        assert!(log.reaches(9) && !log.reaches(8) && log.bytes() < full / 5);
     }
 
     proptest! {

@@ -55,11 +55,12 @@ impl Segments for MemorySegments {
         Ok(())
     }
 
-    fn delete(&mut self, id: [u8; 32]) {
+    fn delete(&mut self, id: [u8; 32]) -> io::Result<()> {
         self.buffered.remove(&id);
         for known in self.segments.iter_mut().flat_map(|(_, ids)| ids) {
             known.take_if(|known| *known == id);
         }
+        Ok(())
     }
 
     fn commit(&mut self, _: &str) -> io::Result<()> {

@@ -3,8 +3,10 @@
 //! Tantivy stores postings, merges segments and commits atomically. Terms and scores are the query engine's, from statistics that
 //! leave deleted documents out. So every node, and a scan, give the same score.
 
+mod files;
 #[cfg(madsim)]
 mod memory;
+mod merge;
 mod postings;
 mod reader;
 mod segments;
@@ -12,9 +14,8 @@ mod top_k;
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use kotoba_base::hashed::HashMap;
 use kotoba_query::{
-    Analyzer, Map,
+    Analyzer, Map, Value,
     search::{EntityKey, FieldStatistics, IndexReader, character_classes_hash},
 };
 use serde::{Deserialize, Serialize};
@@ -26,17 +27,16 @@ use tantivy::{
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use self::{
-    reader::TextReader,
-    segments::{FileSegments, Segments},
+use self::{files::FileSegments, reader::TextReader, segments::Segments};
+use super::{
+    BUFFER_BYTES_MAX, Checkpoint, IndexDirectory, IndexWriter, MergePermit, MergeState, SaveJob, damaged,
 };
-use super::{Checkpoint, IndexDirectory, IndexWriter, SaveJob, damaged};
 
 /// Rises when the schema or the terms of a text change.
 const FORMAT: u32 = 2;
-/// Terms that wait for a commit, at most, and what a document counts for beside its own.
-const BUFFERED_TERMS_MAX: usize = 1 << 20;
-const DOCUMENT_TERMS: usize = 8;
+/// The memory of a buffered change, and of each of its texts beside the characters.
+const CHANGE_BYTES: usize = 256;
+const TEXT_BYTES: usize = 64;
 /// The words of an [`EntityKey`].
 const KEY_WORDS: usize = 8;
 
@@ -60,6 +60,17 @@ struct DocumentSummary {
     lengths: Vec<u64>,
 }
 
+/// An entity's change that waits for a commit. Its texts are analyzed only then, since terms take ten times the memory.
+struct Change {
+    key: EntityKey,
+    /// The last commit has a document for the entity.
+    replaces: bool,
+    /// `None`: the entity leaves the index.
+    fingerprint: Option<u64>,
+    /// For each property the list of its texts.
+    texts: Vec<Value>,
+}
+
 /// What a commit stores beside its segments.
 #[derive(Serialize, Deserialize)]
 struct Payload {
@@ -79,8 +90,9 @@ pub(super) struct TextWriter {
     /// The checkpoint of the last commit.
     checkpoint: Option<Checkpoint>,
     /// The entities that have changed since.
-    buffered: HashMap<[u8; 32], Option<DocumentSummary>>,
-    buffered_terms: usize,
+    buffered: BTreeMap<[u8; 32], Change>,
+    buffered_bytes: usize,
+    /// Of the committed documents that no change replaces.
     documents: u64,
     statistics: Vec<FieldStatistics>,
 }
@@ -120,8 +132,8 @@ impl TextWriter {
             segments,
             committed,
             checkpoint,
-            buffered: HashMap::default(),
-            buffered_terms: 0,
+            buffered: BTreeMap::new(),
+            buffered_bytes: 0,
             documents,
             statistics,
         };
@@ -140,7 +152,7 @@ impl TextWriter {
         hasher.map(|hasher| hasher.digest())
     }
 
-    fn add(&mut self, key: EntityKey, properties: &Map, fingerprint: u64) -> io::Result<DocumentSummary> {
+    fn add(&mut self, key: EntityKey, texts: &[Value], fingerprint: u64) -> io::Result<()> {
         let fields = &self.fields;
         let mut document = Document::from([
             (fields.id, OwnedValue::Bytes(key.id.to_vec())),
@@ -149,11 +161,9 @@ impl TextWriter {
         let words = key.id.as_chunks().0.iter().chain(key.source.as_chunks().0);
         document
             .extend(fields.key.into_iter().zip(words.map(|word| OwnedValue::U64(u64::from_be_bytes(*word)))));
-        let mut lengths = Vec::with_capacity(self.properties.len());
-        for (place, name) in self.properties.iter().enumerate() {
-            let terms = self.analyzer.property_terms(properties.get(name));
+        for (place, texts) in texts.iter().enumerate() {
+            let terms = self.analyzer.property_terms(Some(texts));
             let length = terms.len() as u64;
-            self.buffered_terms += terms.len();
             let token =
                 |(position, text)| Token { offset_from: 0, offset_to: 0, position, text, position_length: 1 };
             let tokens =
@@ -161,16 +171,24 @@ impl TextWriter {
             document.insert(fields.terms[place], OwnedValue::PreTokStr(tokens));
             document.insert(fields.lengths[place], OwnedValue::U64(length));
             self.statistics[place].add(length);
-            lengths.push(length);
         }
         self.segments.add(key.id, document)?;
         self.documents += 1;
-        Ok(DocumentSummary { fingerprint, lengths })
+        Ok(())
     }
 
-    fn flush(&mut self, checkpoint: Option<Checkpoint>) -> io::Result<()> {
+    fn write(&mut self, checkpoint: Option<Checkpoint>) -> io::Result<()> {
         if self.buffered.is_empty() && self.checkpoint == checkpoint {
             return Ok(());
+        }
+        self.segments.check_room()?;
+        for Change { key, replaces, fingerprint, texts } in std::mem::take(&mut self.buffered).into_values() {
+            if replaces {
+                self.segments.delete(key.id)?;
+            }
+            if let Some(fingerprint) = fingerprint {
+                self.add(key, &texts, fingerprint)?;
+            }
         }
         let payload = Payload::new(checkpoint, self.documents, self.statistics.clone());
         self.segments.commit(&payload.encode()?)?;
@@ -180,37 +198,45 @@ impl TextWriter {
             payload.statistics,
             Some(&self.committed),
         )?);
-        (self.checkpoint, self.buffered, self.buffered_terms) = (checkpoint, HashMap::default(), 0);
+        (self.checkpoint, self.buffered_bytes) = (checkpoint, 0);
         Ok(())
     }
 }
 
 impl IndexWriter for TextWriter {
     fn put(&mut self, key: EntityKey, properties: &Map) -> io::Result<bool> {
-        let stored = match self.buffered.get(&key.id) {
-            Some(summary) => summary.clone(),
-            None => self.committed.summary(&key)?,
-        };
         let fingerprint = self.fingerprint(properties);
-        if stored.as_ref().map(|stored| stored.fingerprint) == fingerprint {
-            return Ok(false);
-        }
-        if let Some(DocumentSummary { lengths, .. }) = stored {
-            self.segments.delete(key.id);
-            self.statistics.iter_mut().zip(lengths).for_each(|(field, length)| field.remove(length));
-            self.documents -= 1;
-        }
-        let summary = fingerprint.map(|fingerprint| self.add(key, properties, fingerprint)).transpose()?;
-        self.buffered.insert(key.id, summary);
-        self.buffered_terms += DOCUMENT_TERMS;
-        if self.buffered_terms > BUFFERED_TERMS_MAX {
-            self.flush(None)?;
+        let replaces = match self.buffered.get(&key.id) {
+            Some(change) if change.fingerprint == fingerprint => return Ok(false),
+            Some(change) => change.replaces,
+            None => match self.committed.summary(&key)? {
+                stored if stored.as_ref().map(|stored| stored.fingerprint) == fingerprint => {
+                    return Ok(false);
+                }
+                Some(DocumentSummary { lengths, .. }) => {
+                    self.statistics.iter_mut().zip(lengths).for_each(|(field, length)| field.remove(length));
+                    self.documents -= 1;
+                    true
+                }
+                None => false,
+            },
+        };
+        let texts = |name: &Arc<str>| {
+            let texts = Analyzer::texts(properties.get(name)).map(|text| Value::String(text.into()));
+            Value::List(Arc::new(texts.collect()))
+        };
+        let change =
+            Change { key, replaces, fingerprint, texts: self.properties.iter().map(texts).collect() };
+        self.buffered_bytes += change.bytes();
+        self.buffered_bytes -= self.buffered.insert(key.id, change).map_or(0, |earlier| earlier.bytes());
+        if self.buffered_bytes > BUFFER_BYTES_MAX {
+            self.flush()?;
         }
         Ok(true)
     }
 
     fn commit(&mut self, checkpoint: Checkpoint) -> io::Result<Arc<dyn IndexReader>> {
-        self.flush(Some(checkpoint))?;
+        self.write(Some(checkpoint))?;
         Ok(self.committed.clone())
     }
 
@@ -219,11 +245,48 @@ impl IndexWriter for TextWriter {
     }
 
     fn save(&mut self, checkpoint: Checkpoint) -> io::Result<Option<SaveJob>> {
-        self.flush(Some(checkpoint)).map(|()| None)
+        self.write(Some(checkpoint)).map(|()| None)
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.write(None)
+    }
+
+    fn merge_state(&self) -> MergeState {
+        self.segments.merge_state()
+    }
+
+    fn begin_merge(&mut self, permit: MergePermit) -> io::Result<()> {
+        self.segments.begin_merge(permit)
+    }
+
+    fn poll_merge(&mut self) -> io::Result<()> {
+        self.segments.poll_merge()
     }
 
     fn bytes(&self) -> usize {
-        0
+        self.buffered_bytes + self.committed.bytes()
+    }
+
+    fn segments(&self) -> usize {
+        self.committed.segments()
+    }
+
+    fn file_bytes(&self) -> u64 {
+        self.segments.file_bytes()
+    }
+}
+
+impl Change {
+    fn bytes(&self) -> usize {
+        let texts = self.texts.iter().flat_map(|texts| Analyzer::texts(Some(texts)));
+        CHANGE_BYTES
+            + TEXT_BYTES * self.texts.len()
+            + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 }
 

@@ -19,6 +19,9 @@ use super::{
 
 /// Units of work for finding an entity in a segment.
 const LOOKUP_WORK: usize = 64;
+/// The memory of an open segment, with a page of each of its files, and what each property adds.
+const SEGMENT_BYTES: usize = 32 << 10;
+const PROPERTY_BYTES: usize = 2 << 10;
 
 type Column = Arc<dyn ColumnValues<u64>>;
 
@@ -68,6 +71,18 @@ impl TextReader {
 
     pub(super) fn documents(&self) -> u64 {
         self.segments.iter().map(|segment| u64::from(segment.reader.num_docs())).sum()
+    }
+
+    pub(super) fn segments(&self) -> usize {
+        self.segments.len()
+    }
+
+    /// The memory beside the mapped files.
+    pub(super) fn bytes(&self) -> usize {
+        let bytes = |segment: &Arc<Segment>| {
+            SEGMENT_BYTES + PROPERTY_BYTES * segment.terms.len() + size_of_val(&*segment.deleted)
+        };
+        self.segments.iter().map(bytes).sum()
     }
 
     pub(super) fn summary(&self, key: &EntityKey) -> io::Result<Option<DocumentSummary>> {

@@ -157,6 +157,12 @@ impl IndexWriter for VectorWriter {
         };
         self.contents.columns.iter().map(column_bytes).sum()
     }
+
+    fn file_bytes(&self) -> u64 {
+        let slots: usize = self.contents.columns.values().map(Column::slots).sum();
+        // A free slot is left out, or a quota would not notice deletions.
+        (self.bytes().checked_div(slots).unwrap_or(0) * self.places.len()) as u64
+    }
 }
 
 impl IndexReader for VectorReader {

@@ -1,4 +1,7 @@
 //! The task that owns one search index. A scan builds it, and rounds over the change rows advance it.
+//!
+//! A node may have thousands of these tasks, so whatever takes much memory needs one of its few [`WriterPermit`]s: holding a large
+//! batch, and writing files. A small batch needs none, so a search in a small index does not wait behind the builds of others.
 
 use std::{
     collections::VecDeque,
@@ -16,14 +19,14 @@ use kotoba_isolation::{
     values,
 };
 use kotoba_query::{
-    EntityKind, SearchIndex, Share,
+    EntityKind, SearchIndex,
     search::{ChangeLog, EntityKey},
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors,
 };
-use kotoba_search::{self as search, IndexDirectory, IndexWriter};
+use kotoba_search::{self as search, BUFFER_BYTES_MAX, IndexDirectory, IndexWriter, MergePermit, MergeState};
 use kotoba_txn::Timestamp;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
@@ -31,7 +34,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{LocalIndex, Status};
+use super::{
+    LocalIndex, Status,
+    resources::{Charge, Footprint, WriterPermit},
+};
 use crate::TransactionManager;
 
 /// How often an index follows writes while no search asks, and how long changes wait for a commit.
@@ -47,8 +53,10 @@ const SAVE_PAUSE_FACTOR: u32 = 50;
 /// Entities in a page, and pages that are read at a time.
 const PAGE_ROWS: u32 = 256;
 const PAGES_MAX: usize = 8;
-/// Bytes of blocks that an index in memory takes in without going to another thread.
-const BYTES_IN_PLACE: usize = 64 << 10;
+/// The largest batch that needs no permit, and that an index in memory takes in without going to another thread.
+const SMALL_BATCH_BYTES: usize = 64 << 10;
+/// The memory of an empty index, with its task.
+const INDEX_BYTES: usize = 32 << 10;
 /// How often a long build reports its progress.
 const REPORT: Duration = Duration::from_secs(10);
 
@@ -73,6 +81,8 @@ struct Round {
     timestamp: Timestamp,
     admitted: GroupMap<Index>,
     requests: VecDeque<PartitionRead>,
+    /// The last batch was large, so the next one is read with a permit.
+    is_bulk: bool,
 }
 
 struct Indexer {
@@ -103,7 +113,7 @@ struct Progress {
     /// A restart would have to read change rows again.
     is_unsaved: bool,
     entities_read: usize,
-    memory: Option<Share>,
+    charge: Option<Charge>,
 }
 
 pub(super) async fn run(
@@ -172,6 +182,8 @@ impl Indexer {
         if self.progress.writer.is_none() {
             self.open(manager).await?;
         }
+        self.merge(manager).await?;
+        self.charge(manager)?;
         if self.progress.round.is_none()
             && let Some(timestamp) = self.next_timestamp(manager, wanted, is_refresh).await?
         {
@@ -185,8 +197,10 @@ impl Indexer {
             return Ok(true);
         }
         let is_linking = self.link(manager).await?;
-        let Progress { uncommitted, uncommitted_since, .. } = self.progress;
-        if uncommitted >= UNCOMMITTED_MAX || uncommitted_since.is_some_and(|since| since.elapsed() >= REFRESH)
+        let uncommitted_since = self.progress.uncommitted_since;
+        // While the writers are busy, a few changes wait until they are many.
+        if uncommitted_since.is_some_and(|since| since.elapsed() >= REFRESH)
+            && let Some(_permit) = manager.search.writers.try_acquire()
         {
             self.commit(manager, None).await?;
         }
@@ -223,6 +237,7 @@ impl Indexer {
             manager.router.handle.shared.metrics.search.builds.inc();
             return Ok(());
         }
+        // Nothing has changed, so this writes no file.
         self.commit(manager, None).await
     }
 
@@ -280,14 +295,22 @@ impl Indexer {
             ..PartitionRead::new(partition, Arc::clone(&question))
         };
         let requests = partitions.into_iter().map(request).collect();
-        self.progress.round = Some(Round { timestamp, admitted: admission.admitted, requests });
+        self.progress.round =
+            Some(Round { timestamp, admitted: admission.admitted, requests, is_bulk: false });
         Ok(())
     }
 
     /// Reads and applies some pages, and publishes the round after its last one.
     async fn advance_round(&mut self, manager: &Arc<TransactionManager>) -> Result<(), Interruption> {
-        let Round { timestamp, admitted, requests } =
+        // Indexes that were created just below the quota must not multiply the database's size.
+        if self.progress.through.is_none() {
+            manager.database().check_quota(|| false)?;
+        }
+        let (writers, commits_to_disk) = (&manager.search.writers, self.writer().commits_to_disk());
+        let Round { timestamp, admitted, requests, is_bulk } =
             self.progress.round.as_mut().expect("a round is under way");
+        // After a failed read the next one has no permit, so a database without a leader holds up no other.
+        let mut permit = if std::mem::take(is_bulk) { Some(writers.acquire().await) } else { None };
         let (timestamp, batch) = (*timestamp, Vec::from_iter(requests.iter().take(PAGES_MAX).cloned()));
         let view = View { supervisor: &*manager.internal_activity(), timestamp, committing: None, admitted };
         let responses =
@@ -295,6 +318,17 @@ impl Indexer {
                 ErrorCode::Expired => Interruption::Broken(error.what()),
                 _ => Interruption::Unavailable(error),
             })?;
+        let size = |found: &Found| size_of::<Found>() + found.block.len();
+        *is_bulk = responses.iter().flat_map(|response| &response.found).map(size).sum::<usize>()
+            > SMALL_BATCH_BYTES;
+        let is_large = *is_bulk || commits_to_disk;
+        if *is_bulk {
+            permit = permit.or_else(|| writers.try_acquire());
+            // The batch is read again, rather than kept in memory while it waits.
+            if permit.is_none() {
+                return Ok(());
+            }
+        }
         let mut found = Vec::new();
         for response in responses {
             let request = requests.pop_front().expect("each response has its request");
@@ -307,17 +341,28 @@ impl Indexer {
         let is_complete = requests.is_empty();
         self.set_status(|status| status.is_unavailable = false);
         if !found.is_empty() {
-            self.apply(manager, found).await?;
+            self.apply(manager, found, is_large).await?;
         }
+        // A small batch must not fill the buffer: the flush that follows would have no permit.
+        let buffer_max = match manager.search.resources.is_short_of_memory() {
+            true => SMALL_BATCH_BYTES,
+            false => BUFFER_BYTES_MAX / 4 * 3,
+        };
+        let is_buffer_full = self.writer().buffered_bytes() > buffer_max;
         if !is_complete {
+            if is_buffer_full {
+                let _permit = self.permit_to_write(manager, permit).await;
+                self.with_writer(manager, true, |writer| writer.flush()).await?;
+            }
             return Ok(());
         }
         let is_first = self.progress.through.replace(timestamp).is_none();
         self.progress.round = None;
         let uncommitted = self.progress.uncommitted;
-        let is_due = !self.writer().commits_to_disk() || uncommitted >= UNCOMMITTED_MAX;
+        let is_due = !commits_to_disk || uncommitted >= UNCOMMITTED_MAX || is_buffer_full;
         if is_first || uncommitted > 0 && is_due {
             self.failures = 0;
+            let _permit = self.permit_to_write(manager, permit).await;
             return self.commit(manager, Some(timestamp)).await;
         }
         let mut is_served = true;
@@ -329,13 +374,32 @@ impl Indexer {
             is_served = contents.log.reaches(contents.timestamp);
         });
         // After a large round the log may not reach back to the last commit.
-        if is_served { Ok(()) } else { self.commit(manager, None).await }
+        if is_served {
+            return Ok(());
+        }
+        let _permit = self.permit_to_write(manager, permit).await;
+        self.commit(manager, None).await
     }
 
-    async fn apply(&mut self, manager: &TransactionManager, found: Vec<Found>) -> Result<(), Interruption> {
-        let (index, bytes) =
-            (Arc::clone(&self.index), found.iter().map(|found| found.block.len()).sum::<usize>());
-        let is_large = self.writer().commits_to_disk() || bytes > BYTES_IN_PLACE;
+    /// The permit that is held already, or a new one if a commit writes files.
+    async fn permit_to_write(
+        &self,
+        manager: &TransactionManager,
+        held: Option<WriterPermit>,
+    ) -> Option<WriterPermit> {
+        if held.is_some() || !self.writer().commits_to_disk() {
+            return held;
+        }
+        Some(manager.search.writers.acquire().await)
+    }
+
+    async fn apply(
+        &mut self,
+        manager: &TransactionManager,
+        found: Vec<Found>,
+        is_large: bool,
+    ) -> Result<(), Interruption> {
+        let index = Arc::clone(&self.index);
         (self.progress.entities_read, self.progress.is_unsaved) =
             (self.progress.entities_read + found.len(), true);
         let put_all = move |writer: &mut dyn IndexWriter| {
@@ -373,11 +437,12 @@ impl Indexer {
         (self.progress.uncommitted, self.progress.uncommitted_since) = (0, None);
         self.progress.is_unsaved &= !is_large;
         let is_linking = self.writer().unlinked() > 0;
+        let file_bytes = Some(self.writer().file_bytes());
         self.local.status.send_modify(|status| {
             let mut log = status.contents.take().map_or_else(|| ChangeLog::new(timestamp), |old| old.log);
             ended.into_iter().for_each(|ended| log.end_round(ended));
             let contents = Some(IndexContents { reader, timestamp, log });
-            *status = Status { contents, busy_since: None, is_unavailable: false, is_linking };
+            *status = Status { contents, busy_since: None, is_unavailable: false, is_linking, file_bytes };
         });
         Ok(())
     }
@@ -401,6 +466,19 @@ impl Indexer {
         self.commit(manager, None).await.map(|()| true)
     }
 
+    /// Ends a background merge, or begins one if the node has a permit for it.
+    async fn merge(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
+        if self.writer().merge_state() == MergeState::Running {
+            self.with_writer(manager, true, |writer| writer.poll_merge()).await?;
+        }
+        if self.writer().merge_state() == MergeState::Due
+            && let Some(permit) = manager.search.resources.try_merge()
+        {
+            self.with_writer(manager, true, |writer| writer.begin_merge(permit)).await?;
+        }
+        Ok(())
+    }
+
     /// Begins to save the index, if that is due.
     async fn save(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
         if let Some(job) = self.saving.take_if(|job| job.is_finished()) {
@@ -412,12 +490,18 @@ impl Indexer {
         if self.directory.is_none() || self.saving.is_some() || Instant::now() < self.next_save {
             return Ok(());
         }
+        // A save is either a commit, or a job that may take as long as a merge.
+        let permit = match self.writer().commits_to_disk() {
+            true => manager.search.writers.try_acquire().map(|permit| -> MergePermit { Box::new(permit) }),
+            false => manager.search.resources.try_merge(),
+        };
+        let Some(permit) = permit else { return Ok(()) };
         (self.progress.is_unsaved, self.next_save) = (false, Instant::now() + SAVE_INTERVAL);
         let job = self.with_writer(manager, true, move |writer| writer.save(through.0)).await?;
         let (scheduler, name) = (Arc::clone(&manager.scheduler), Arc::clone(&self.index.name));
         self.saving = job.map(|job| {
             kotoba_runtime::spawn(async move {
-                let began = Instant::now();
+                let (began, _permit) = (Instant::now(), permit);
                 if let Err(error) =
                     scheduler.blocking(job).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
                 {
@@ -431,16 +515,22 @@ impl Indexer {
         Ok(())
     }
 
-    /// Charges the index to the statements' memory. Half of that stays theirs, whatever all indexes need.
+    /// Reports the index's memory to the node, and the size of its files to the quota.
     fn charge(&mut self, manager: &TransactionManager) -> Result<(), Interruption> {
-        let (bytes, pool, bytes_max) =
-            (self.writer().bytes(), &manager.search.pool, manager.budget.query_bytes / 2);
-        // Statements that fill the pool for a while are no reason to give the index up.
-        let _ = self.progress.memory.insert(Share::new(pool.clone(), "an index", bytes_max)).hold(bytes);
-        if bytes == 0 || pool.held_bytes() <= bytes_max {
-            return Ok(());
-        }
-        Err(Interruption::TooLarge(format!("more than the {} MiB that all indexes share", bytes_max >> 20)))
+        let (resources, writer) = (&manager.search.resources, self.writer());
+        let mut footprint = Footprint { bytes: INDEX_BYTES + writer.bytes(), segments: writer.segments() };
+        let (file_bytes, is_short) = (writer.file_bytes(), resources.is_short_of_memory());
+        self.set_status(|status| {
+            status.file_bytes = Some(file_bytes);
+            if let Some(IndexContents { log, timestamp, .. }) = &mut status.contents {
+                if is_short {
+                    log.shrink(*timestamp);
+                }
+                footprint.bytes += log.bytes();
+            }
+        });
+        let charge = self.progress.charge.get_or_insert_with(|| resources.new_charge(manager.database().id));
+        charge.set(footprint).map_err(Interruption::TooLarge)
     }
 
     fn report(&mut self) {
@@ -471,12 +561,11 @@ impl Indexer {
                 kotoba_runtime::warn!(
                     "search index {name} will be built again, and searches scan until then: {why}"
                 );
+                self.set_status(|status| status.file_bytes = Some(0));
                 self.directory.clone()
             }
             Interruption::TooLarge(why) => {
-                kotoba_runtime::warn!(
-                    "searches scan, since index {name} needs {why}; next: raise --query-memory"
-                );
+                kotoba_runtime::warn!("searches scan, since index {name} needs {why}");
                 self.failures += 4;
                 None
             }
@@ -490,9 +579,10 @@ impl Indexer {
 
     /// Frees the index, and waits until nothing writes its files.
     async fn close(&mut self, manager: &TransactionManager) {
-        self.local
-            .status
-            .send_modify(|status| *status = Status { is_unavailable: true, ..Status::default() });
+        self.local.status.send_modify(|status| {
+            let file_bytes = status.file_bytes.or(Some(0));
+            *status = Status { is_unavailable: true, file_bytes, ..Status::default() };
+        });
         if let Some(job) = self.saving.take() {
             drop(job.await);
         }

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `supervisor` | runs an indexer for each definition in the catalogue, and deletes the files of dropped ones |
 //! | `indexer` | the task that builds an index and follows the change rows |
+//! | `resources` | the memory and the writers that all databases share |
 //!
 //! The store stays the truth. Whoever gets no view scans, with the same results.
 
 mod indexer;
+mod resources;
 mod supervisor;
 
 use std::{
@@ -21,7 +23,7 @@ use std::{
 };
 
 use kotoba_isolation::{Locality, ReadSnapshot, access::search::IndexContents};
-use kotoba_query::{Pool, SearchIndex, search::SearchView};
+use kotoba_query::{SearchIndex, search::SearchView};
 use kotoba_runtime::left;
 use kotoba_search::{self as search, IndexDirectory};
 use kotoba_txn::Timestamp;
@@ -30,6 +32,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+pub(crate) use self::resources::SearchResources;
+use self::resources::WriterQueue;
 use super::{Transaction, TransactionManager};
 
 /// How long a search waits for a round or a build, from the beginning of that. Then it scans.
@@ -46,8 +50,8 @@ pub(super) struct SearchService {
     indexes: Mutex<BTreeMap<IndexId, Arc<LocalIndex>>>,
     /// Wakes the supervisor when a search has added an index.
     added: Arc<Notify>,
-    /// The part of the statements' memory that the indexes hold.
-    pool: Pool,
+    resources: Arc<SearchResources>,
+    writers: WriterQueue,
     /// No index has files from before the erasure with this timestamp.
     built_after: AtomicU64,
 }
@@ -69,11 +73,24 @@ struct Status {
     is_unavailable: bool,
     /// The HNSW graph lacks vectors.
     is_linking: bool,
+    /// `None` until the indexer has opened the files, or failed to.
+    file_bytes: Option<u64>,
 }
 
 impl SearchService {
-    pub(super) fn new(pool: Pool) -> Self {
-        Self { indexes: Mutex::default(), added: Arc::default(), pool, built_after: AtomicU64::new(0) }
+    pub(super) fn new(resources: Arc<SearchResources>) -> Self {
+        Self {
+            indexes: Mutex::default(),
+            added: Arc::default(),
+            writers: resources.writer_queue(),
+            resources,
+            built_after: AtomicU64::new(0),
+        }
+    }
+
+    /// The size of the indexes' files on this node. `None`: one is still being opened.
+    pub(crate) fn file_bytes(&self) -> Option<u64> {
+        self.indexes().values().map(|local| local.status.borrow().file_bytes).sum()
     }
 
     /// Without a directory, indexes live in memory.
