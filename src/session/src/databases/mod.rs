@@ -96,7 +96,7 @@ impl Databases {
             nonce,
             budget,
             feed_pool: pool.child(),
-            search_pool: pool.child(),
+            search: crate::SearchResources::new(pool.child(), budget.query_bytes, scheduler.parallelism()),
             pool,
             projection_memory: Arc::new(ProjectionMemory::new(budget.projection_bytes)),
             plans: Arc::new(PlanCache::new(budget.query_bytes / 16)),
