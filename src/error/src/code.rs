@@ -285,7 +285,7 @@ codes! {
         "there is no such database", next "name one that SHOW DATABASES lists, or have an admin create it";
     /// The database is larger than its quota.
     QuotaExceeded = 54, Error, FailedPrecondition, Nothing, AfterChange,
-        "the database exceeds its quota", next "delete data and shorten the retention of its history, or raise quotaMiB";
+        "the database exceeds its quota", next "drop search indexes, or delete data and let its history expire with CALL db.retention.set(duration('PT1M')), or raise quotaMiB";
 }
 
 impl ErrorCode {

@@ -141,9 +141,13 @@ impl DatabaseState {
         ControlState { reserved: self.reserved.load(Ordering::Acquire), registers, anchors }
     }
 
+    pub fn is_over_quota(&self) -> bool {
+        self.is_over_quota.load(Ordering::Relaxed)
+    }
+
     /// Refuses a write that does more than delete, while the database exceeds its quota.
     pub fn check_quota(&self, only_deletes: impl FnOnce() -> bool) -> Result<(), ClusterError> {
-        if !self.is_over_quota.load(Ordering::Relaxed) || only_deletes() {
+        if !self.is_over_quota() || only_deletes() {
             return Ok(());
         }
         Err(ClusterError::new(ErrorCode::QuotaExceeded, format!("database {} exceeds its quota", self.name)))

@@ -1,4 +1,6 @@
 //! Measures the databases that have a quota. The leader of each one's control group does that while it is in use.
+//!
+//! The size is that of one replica's rows, and of the search indexes that the leader has.
 
 use std::{
     collections::BTreeMap,
@@ -47,8 +49,10 @@ pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
             }
             let checking = async {
                 let last = manager.measure(measured.remove(&id)).await?;
-                let bytes = measured.entry(id).or_insert(last).bytes;
-                if (bytes > quota) == database.is_over_quota {
+                let (rows, indexes) = (measured.entry(id).or_insert(last).bytes, manager.search.file_bytes());
+                let bytes = rows + indexes.unwrap_or(0);
+                // An index whose size is not known yet may be what exceeds the quota.
+                if (bytes > quota) == database.is_over_quota || database.is_over_quota && indexes.is_none() {
                     Ok(false)
                 } else {
                     databases.propose(DatabaseCommand::Measured(id, bytes)).await
