@@ -139,6 +139,9 @@ impl TransactionManager {
                 &catalogue.search_indexes,
                 &Vec::from_iter(catalogue.rules.iter().map(Rule::index)),
             );
+            if is_needed == Ok(true) {
+                is_needed = self.database().check_quota(|| false).map(|()| true).map_err(failure);
+            }
             catalogue.search_indexes.extend((is_needed == Ok(true)).then(|| index.clone()));
         });
         changing.await.map_err(failure)?;
