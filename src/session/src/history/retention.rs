@@ -84,7 +84,8 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
                     .named_graphs()?
                     .oldest_held(now.0, retention.period.unwrap_or(u64::MAX))
                     .map(Timestamp)
-                    .filter(|_| !mutant!(M461));
+                    // Any reader can create a graph, which must not keep the database above its quota.
+                    .filter(|_| !mutant!(M461) && !manager.database().is_over_quota());
                 let archived = manager
                     .databases()?
                     .archive
