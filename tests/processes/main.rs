@@ -71,6 +71,7 @@ mod spread_leaders;
 mod spread_partitions;
 mod stopped_node;
 mod supervised;
+mod tenants;
 mod texts;
 mod tie_breaker;
 mod transfers;
