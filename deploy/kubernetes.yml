@@ -11,6 +11,28 @@ spec:
     matchLabels: {app: "kotoba"}
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: kotoba-updater
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: kotoba-updater
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: ["kotoba"]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, delete], resourceNames: ["kotoba-0","kotoba-1","kotoba-2"]}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: ["kotoba-0","kotoba-1","kotoba-2"]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: kotoba-updater
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: kotoba-updater}
+subjects:
+  - {kind: ServiceAccount, name: kotoba-updater}
+---
+apiVersion: v1
 kind: Service
 metadata:
   name: kotoba-nodes
@@ -34,6 +56,102 @@ spec:
     - {name: grpc, port: 8080}
     - {name: bolt, port: 7687}
 ---
+# Kubernetes' own rolling update waits only for pods with higher ordinals, so it would take a second pod while one is down.
+# This pod replaces the nodes instead. It has rights over the cluster's pods alone.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kotoba-updater
+spec:
+  selector:
+    matchLabels: {app: kotoba-updater}
+  template:
+    metadata:
+      labels: {app: kotoba-updater}
+    spec:
+      serviceAccountName: kotoba-updater
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: updater
+          image: "kotoba-cluster:0.2.1"
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -c
+            - |
+              #!/bin/sh
+              # Replaces the outdated pods of the StatefulSet $NAME, and never takes a second pod while one is down.
+              # The image has no JSON parser. The API server escapes quotation marks in strings, so these patterns match only fields.
+              set -u
+              trap 'exit 0' TERM
+              api() { # PATH [CURL_ARGUMENT...]
+                path=$1
+                shift
+                printf 'Authorization: Bearer %s' "$(cat "$ACCOUNT/token")" |
+                  curl -fsS --max-time 20 --cacert "$ACCOUNT/ca.crt" -H @- -H 'Content-Type: application/json' "$@" "$API/$path?pretty=false"
+              }
+              has() { printf %s "$1" | grep -q "$2"; }
+              field() { printf %s "$1" | grep -o "\"$2\":\"\?[-a-z0-9]*" | head -n 1 | sed 's/.*[:"]//'; }
+              step() {
+                pods=api/v1/namespaces/$NAMESPACE/pods
+                stateful_set=$(api "apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$NAME") || return
+                revision=$(field "$stateful_set" updateRevision)
+                [ "$(field "$stateful_set" generation)" = "$(field "$stateful_set" observedGeneration)" ] || return
+                down=0 last_ready='' last_unready=''
+                for ordinal in $(seq 0 $(($(field "$stateful_set" replicas) - 1))); do
+                  if ! pod=$(api "$pods/$NAME-$ordinal") || has "$pod" '"deletionTimestamp":'; then
+                    down=$((down + 1))
+                    continue
+                  fi
+                  outdated=''
+                  [ "$(field "$pod" controller-revision-hash)" = "$revision" ] || outdated="$NAME-$ordinal/$(field "$pod" uid)"
+                  if has "$pod" '{"type":"Ready"[^}]*"status":"True"'; then
+                    last_ready=${outdated:-$last_ready}
+                  elif [ -n "$outdated" ] && ! has "$pod" '"state":{"running"'; then
+                    # It has no vote to lose, and the new revision may be what mends it.
+                    echo "deleting ${outdated%/*}, which does not run"
+                    api "$pods/${outdated%/*}" -X DELETE -d "{\"preconditions\":{\"uid\":\"${outdated#*/}\"}}" >/dev/null
+                    return
+                  else
+                    down=$((down + 1)) last_unready=${outdated:-$last_unready}
+                  fi
+                done
+                case $down in
+                  0) next=$last_ready ;;
+                  1) next=$last_unready ;;
+                  *) next='' ;;
+                esac
+                if [ -n "$next" ]; then
+                  # Unlike a deletion, an eviction is refused by the disruption budget if another pod has gone down just now.
+                  echo "evicting ${next%/*}"
+                  api "$pods/${next%/*}/eviction" -d "{\"apiVersion\":\"policy/v1\",\"kind\":\"Eviction\",\"metadata\":{\"name\":\"${next%/*}\"},
+                    \"deleteOptions\":{\"preconditions\":{\"uid\":\"${next#*/}\"}}}" >/dev/null
+                elif [ -n "$last_ready$last_unready" ]; then
+                  echo "waiting for $down pods that are not ready"
+                fi
+              }
+              while :; do
+                step
+                sleep 5 &
+                wait $!
+              done
+          env:
+            - {name: NAME, value: "kotoba"}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: API, value: "https://kubernetes.default.svc"}
+            - {name: ACCOUNT, value: /var/run/secrets/kubernetes.io/serviceaccount}
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits: {memory: 64Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -43,6 +161,8 @@ spec:
   replicas: 3
   # A cluster begins when all of its first nodes are there.
   podManagementPolicy: Parallel
+  # The updater replaces the pods.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: "kotoba"}
   template:

@@ -1,4 +1,7 @@
-# docs/operate/deploy.md says how to make the secrets that are named here. The chart creates none.
+# `helm install` generates the secrets that are not named here and do not exist yet. docs/operate/deploy.md explains them.
+
+# NAME below, and the name of the Services and pods. The default is the release's name.
+fullnameOverride: ""
 
 image:
   repository: kotoba-cluster
@@ -11,20 +14,20 @@ imagePullSecrets: []
 replicas: 3
 
 tls:
-  # Without mutual TLS, clusterSecret and admin are required.
+  # Without mutual TLS, the cluster secret and the admin protect the cluster.
   enabled: true
-  # Has the keys tls.crt, tls.key and ca.crt. The default is RELEASE-tls.
+  # Has the keys tls.crt, tls.key and ca.crt. The default is NAME-tls.
   secretName: ""
 
 clusterSecret:
-  # Has the key `secret`.
+  # Has the key `secret`. Without TLS, the default is NAME-cluster-secret.
   secretName: ""
   # To introduce a secret to a running cluster, upgrade with `permissive` first.
   mode: strict
 
 # The first admin, who is created only if the cluster has no users.
 admin:
-  # Has the key `password`.
+  # Has the key `password`. The default is NAME-admin.
   secretName: ""
   user: neo4j
 
@@ -65,6 +68,8 @@ storage:
 podDisruptionBudget:
   enabled: true
 
+# An existing service account for the nodes, such as one that may use the archive's bucket.
+serviceAccountName: ""
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

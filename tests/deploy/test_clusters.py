@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import dashboard
 from chart import EVERYTHING, WITHOUT_TLS, Kubernetes, render
 from compose import Compose
-from containers import DEPLOY, EARLIER_PROGRAM, PROGRAM, Host, run, until
+from containers import DEPLOY, EARLIER_PROGRAM, PROGRAM, Container, Host, run, until
 from neo4j import GraphDatabase, TrustCustomCAs
 from neo4j.exceptions import AuthError
 
@@ -131,6 +131,20 @@ class Clusters(unittest.TestCase):
                 project.await_healthy(name)
         command(project.containers["node1"], "verify", user="neo4j")
         self.check_archive_and_audit_log("neo4j")
+
+    def test_docker_command_of_the_manual_starts_a_protected_node(self):
+        manual = (DEPLOY.parent / "docs/operate/deploy.md").read_text().replace("\\\n", "")
+        options, arguments = re.search(r"^docker run (.*) kotoba-cluster:\S+ (.*)", manual, re.M).groups()
+        files = self.host.volume("secrets", {"cluster-secret": f"{SECRET}\n", "admin-password": f"{PASSWORD}\n"})
+        mounts = [(files / name, target, True) for name, target in re.findall(r'-v "\$KOTOBA_SECRETS/(\S+):(\S+):ro"', options)]
+        mounts += [(self.host.volume("kotoba"), "/var/lib/kotoba", False), (self.host.volume("tmp"), "/tmp", False)]
+        node = Container(self.host, "kotoba", PROGRAM, arguments.split(), {}, mounts)
+        until("it is ready", lambda: node.probe(["curl", "-fsS", "http://127.0.0.1:8080/readyz"], 5))
+        self.check_peers_are_protected(node, "neo4j")
+        with GraphDatabase.driver(f"bolt://{node.address}", auth=("neo4j", PASSWORD)) as driver:
+            driver.execute_query("CREATE ()")
+        with self.assertRaises(AuthError), GraphDatabase.driver(f"bolt://{node.address}") as anonymous:
+            anonymous.execute_query("CREATE ()")
 
     def test_dashboard_queries_have_results(self):
         self.kubernetes().install(render(EVERYTHING), PROGRAM)

@@ -1,9 +1,11 @@
 """What can be checked without a node."""
 
 import json
+import shutil
 import tempfile
 import tomllib
 import unittest
+from pathlib import Path
 
 import dashboard
 from chart import EVERYTHING, WITHOUT_TLS, objects, render
@@ -22,6 +24,7 @@ ONLY_RENDERED = PLACEMENT | {
     "extraEnv": [{"name": "KOTOBA_LOG", "value": "warn"}],
     "resources": {"requests": {"cpu": "2", "memory": "8Gi"}, "limits": {"memory": "8Gi"}},
     "storage": {"size": "1Ti", "className": "fast"},
+    "serviceAccountName": "archiver",
     "podAnnotations": {"team": "graphs"},
     "podDisruptionBudget": {"enabled": False},
 }
@@ -79,6 +82,7 @@ class Files(unittest.TestCase):
         (container,) = pod["containers"]
         self.assertEqual({key: pod[key] for key in PLACEMENT}, PLACEMENT)
         self.assertEqual(spec["template"]["metadata"]["annotations"], ONLY_RENDERED["podAnnotations"])
+        self.assertEqual(pod["serviceAccountName"], "archiver")
         self.assertEqual(pod["volumes"][0]["secret"]["secretName"], "certificates")
         self.assertEqual((container["image"], container["resources"]), ("mine:7", ONLY_RENDERED["resources"]))
         self.assertIn("--archive=s3://bucket/prefix", container["args"])
@@ -91,6 +95,18 @@ class Files(unittest.TestCase):
         budget = objects(render({}), "PodDisruptionBudget")["kotoba"]["spec"]
         self.assertEqual(budget, {"maxUnavailable": 1, "selector": {"matchLabels": labels}})
         self.assertFalse(objects(render(ONLY_RENDERED), "PodDisruptionBudget"))
+
+    def test_chart_is_a_dependency_with_a_condition_and_a_name_of_its_own(self):
+        parent = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(DEPLOY / "chart", parent / "charts/kotoba-cluster")
+        dependency = {"name": "kotoba-cluster", "version": "*", "condition": "kotoba-cluster.enabled"}
+        (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}))
+        for enabled, services in ("true", {"graph", "graph-nodes"}), ("false", set()):
+            manifest = run("helm", "template", "shop", parent, f"--set=kotoba-cluster.enabled={enabled},kotoba-cluster.fullnameOverride=graph")
+            self.assertEqual(set(objects(manifest, "Service")), services)
+
+    def test_rendering_without_kubernetes_generates_no_secret(self):
+        self.assertFalse(objects(render({}), "Secret"))
 
     def test_changed_config_replaces_the_pods(self):
         self.assertNotEqual(stateful_set({"config": 'zone = "a"'})["template"], stateful_set({"config": 'zone = "b"'})["template"])

@@ -3,6 +3,7 @@
 tests/deploy/run checks the other files of deploy/."""
 
 import re
+import secrets
 import subprocess
 from pathlib import Path
 
@@ -32,6 +33,17 @@ def systemd(nodes):
     drive(f"127.0.0.1:{nodes.port + 5}")
     node.terminate()
     assert node.wait() == 0
+    assert said["ProtectSystem"] != "strict" and said["LogsDirectory"] == "kotoba", "logs and archives need writable directories"
+
+    # The lines for a cluster, here with one member.
+    for secret in "cluster-secret", "admin-password":
+        (nodes.directory / secret).write_text(secrets.token_hex(32))
+    settings = re.sub(r"^# (\w+ = )", r"\1", settings, flags=re.M).replace("/etc/kotoba", str(nodes.directory))
+    (nodes.directory / "node.toml").write_text(re.sub(r"peers = .*", f'peers = ["{nodes.addresses[0]}"]', settings))
+    nodes.spawn(line, "unit")
+    status = nodes.command("status", "--user=neo4j", f"--password-file={nodes.directory}/admin-password")
+    until("the admin is served", lambda: subprocess.run(status, capture_output=True).returncode == 0)
+    assert not nodes.status().get("serving"), "a client without a password is served"
 
 
 with Nodes(arguments(__doc__).parse_args()) as nodes:

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "kotoba.name" . | quote }}
 data:
   node.toml: {{ toJson .Values.config }}
   recipients: {{ join "\n" .Values.archive.recipients | toJson }}

@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "kotoba.name" . | quote }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "kotoba.name" . }}-nodes
 spec:
   clusterIP: None
   # Nodes have to find each other before any of them is ready.
@@ -15,7 +15,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "kotoba.name" . | quote }}
 spec:
   selector: {{ include "kotoba.labels" . }}
   ports:

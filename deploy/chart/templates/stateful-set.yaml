@@ -1,5 +1,7 @@
 {{- include "kotoba.validate" . }}
-{{- $name := .Release.Name }}
+{{- $name := include "kotoba.name" . }}
+{{- $clusterSecret := include "kotoba.clusterSecret" . }}
+{{- $adminSecret := include "kotoba.adminSecret" . }}
 {{- $archive := .Values.archive }}
 {{- $config := include (print .Template.BasePath "/config.yaml") . | trim }}
 {{- $annotations := deepCopy .Values.podAnnotations }}
@@ -16,6 +18,8 @@ spec:
   replicas: {{ .Values.replicas }}
   # A cluster begins when all of its first nodes are there.
   podManagementPolicy: Parallel
+  # The updater replaces the pods.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {{ include "kotoba.labels" . }}
   template:
@@ -25,6 +29,9 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # They would be variables that begin with KOTOBA_, as settings do.
       enableServiceLinks: false
@@ -47,7 +54,7 @@ spec:
       {{- end }}
       containers:
         - name: node
-          image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "kotoba.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- /* Flags, not variables: an image that lacks a setting refuses the flag, but would ignore the variable. */}}
           args:
@@ -61,11 +68,11 @@ spec:
             {{- if .Values.config }}
             - --config=/run/kotoba/config/node.toml
             {{- end }}
-            {{- if .Values.clusterSecret.secretName }}
+            {{- if $clusterSecret }}
             - --cluster-secret-file=/run/kotoba/cluster/secret
             - --cluster-secret-mode={{ .Values.clusterSecret.mode }}
             {{- end }}
-            {{- if .Values.admin.secretName }}
+            {{- if $adminSecret }}
             - --admin-password-file=/run/kotoba/admin/password
             - {{ print "--admin-user=" .Values.admin.user | quote }}
             {{- end }}
@@ -126,10 +133,10 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/kotoba, readOnly: true}
             {{- end }}
-            {{- if .Values.clusterSecret.secretName }}
+            {{- if $clusterSecret }}
             - {name: cluster, mountPath: /run/kotoba/cluster, readOnly: true}
             {{- end }}
-            {{- if .Values.admin.secretName }}
+            {{- if $adminSecret }}
             - {name: admin, mountPath: /run/kotoba/admin, readOnly: true}
             {{- end }}
             {{- if $config }}
@@ -144,11 +151,11 @@ spec:
         - name: tls
           secret: {secretName: {{ .Values.tls.secretName | default (print $name "-tls") | quote }}, defaultMode: 0440}
         {{- end }}
-        {{- with .Values.clusterSecret.secretName }}
+        {{- with $clusterSecret }}
         - name: cluster
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
-        {{- with .Values.admin.secretName }}
+        {{- with $adminSecret }}
         - name: admin
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
