@@ -77,6 +77,7 @@ mod spread_partitions;
 mod standalone;
 mod stopped_node;
 mod supervised;
+mod tenants;
 mod texts;
 mod tie_breaker;
 mod transfers;

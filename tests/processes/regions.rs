@@ -264,7 +264,8 @@ async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
     let is_learner = cluster.nodes[node].id == "far";
     let partitions = planned.json()["partitions"].as_array().expect("a list").len();
     assert!(
-        planned.stderr.contains("the learner in") == is_learner && planned.stderr.contains("--consistent") == (partitions > 1),
+        planned.stderr.contains("the learner in") == is_learner
+            && planned.stderr.contains("--consistent") == (partitions > 1),
         "{}",
         planned.stderr
     );

@@ -50,7 +50,17 @@ async fn once_there_are_users_only_they_are_served() {
     cluster.wipe(2);
     cluster.launch(2);
     cluster.until_said(2, "member add n3").await;
-    let add = ["member", "add", "n3", &cluster.nodes[2].address, "--no-wait", "--user", "ann", "--password-file", &file];
+    let add = [
+        "member",
+        "add",
+        "n3",
+        &cluster.nodes[2].address,
+        "--no-wait",
+        "--user",
+        "ann",
+        "--password-file",
+        &file,
+    ];
     cluster.command(&add).await.success();
     eventually("the node asks for a password", WAIT_TIMEOUT, async || {
         let asked =

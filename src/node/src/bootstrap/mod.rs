@@ -344,9 +344,10 @@ async fn ask_to_join(
         }
         match answer {
             Ok(joined) => return Ok(joined),
+            Err(reason) if is_final(reason.code) => return Err(reason),
             // Every member would say the same, and this tells the operator what to do.
-            Err(reason) if is_final(reason.code) || reason.code == ErrorCode::PermissionDenied => {
-                return Err(reason);
+            Err(Reason { code: ErrorCode::PermissionDenied, what }) => {
+                return Err(Reason::new(ErrorCode::JoinRefused, what));
             }
             Err(reason) => last = reason,
         }

@@ -90,7 +90,11 @@ impl Transaction {
     ) -> Result<bool, Failure> {
         self.manager.check_search_index(&index)?;
         let catalogue = self.manager.schema.catalogue().map_err(failure)?;
-        self.begin_schema_command()?.create(catalogue, Definition::Search(index), if_missing)
+        let is_new = self.begin_schema_command()?.create(catalogue, Definition::Search(index), if_missing)?;
+        if is_new {
+            self.manager.database().check_quota(|| false).map_err(failure)?;
+        }
+        Ok(is_new)
     }
 
     fn begin_schema_command(&mut self) -> Result<&mut SchemaDraft, Failure> {
