@@ -123,7 +123,7 @@ async fn the_advice_of_the_refusal_frees_the_quota_despite_a_named_graph() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_database_gets_a_projection_after_a_large_one_has_taken_the_memory() {
-    const MEMORY: f64 = (8 << 20) as f64;
+    const MEMORY: f64 = 8.0 * 1024.0 * 1024.0;
     let (cluster, client) = start(&["--projection-memory=8MiB"]).await;
     let (large, small) = (create(&client, "large", "").await, create(&client, "small", "").await);
     let read = "MATCH (a:P)-->(b) RETURN count(b), sum(a.i)";
