@@ -15,7 +15,7 @@ COPY --from=build /built/bin/kotoba-cluster /usr/local/bin/
 USER 10001:10001
 WORKDIR /var/lib/kotoba
 VOLUME /var/lib/kotoba
-# On this address a node starts only with a cluster secret and an admin, or with mutual TLS. docs/operate/deploy.md has the command.
+# On this address a node starts only with an admin's password or with mutual TLS. docs/operate/deploy.md has the command.
 ENV KOTOBA_ADDRESS=0.0.0.0:8080
 ENV KOTOBA_DATA_DIR=/var/lib/kotoba/data
 EXPOSE 8080 7687

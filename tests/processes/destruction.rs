@@ -183,3 +183,18 @@ async fn an_erasure_of_history_names_a_branch_that_keeps_the_removed_value() {
     );
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_branch_from_before_an_erasure_warns() {
+    let (cluster, client) = start_alone(1, "").await;
+    let before = integer(&client, "CALL db.timestamp()").await;
+    let erase = "MATCH (p) CALL db.erase(p, {historyOnly: true}) YIELD nodes RETURN nodes";
+    run_all(&client, &["CREATE (:Person {ssn: 1})", "MATCH (p) REMOVE p.ssn", erase]).await;
+    let after = integer(&client, "CALL db.timestamp()").await;
+    for (name, moment, warns) in [("early", before, true), ("late", after, false)] {
+        let branch = format!("CREATE DATABASE {name} FROM neo4j AS OF {moment}");
+        let said = cluster.command(&["query", &branch]).await.success().stderr;
+        assert_eq!(said.contains("history was erased"), warns, "{said}");
+    }
+    cluster.finish();
+}

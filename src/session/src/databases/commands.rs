@@ -97,6 +97,23 @@ impl Databases {
         Ok(())
     }
 
+    /// Whether a command copies a past that an erasure has made incomplete. The command itself reports any error.
+    pub(crate) async fn branches_before_an_erasure(
+        self: &Arc<Self>,
+        login: &Login,
+        command: &DatabaseCommand,
+    ) -> bool {
+        let DatabaseCommand::Create { source: Some(source), as_of: Some(moment), .. } = command else {
+            return false;
+        };
+        let checking = async {
+            let source = self.open(&DatabaseRef::name(source).with_data()?, login).await?;
+            let snapshot = source.snapshot_at(source.point_in_time(moment)?).await?;
+            Ok::<_, ClusterError>(source.retention()?.erased > snapshot)
+        };
+        checking.await.unwrap_or(false)
+    }
+
     fn check_topology(&self, Options { primaries, secondaries, .. }: Options) -> Result<(), Failure> {
         let meta = self.default.router.handle.meta();
         let copies = u64::from(meta.replication_factor).min(meta.voting().count() as u64);

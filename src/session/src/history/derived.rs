@@ -14,7 +14,7 @@ use kotoba_consensus::placement::database::{Database, DatabaseId, DatabaseStatus
 use kotoba_graph::mvcc::{HistoryQuery, Identity, ReadOp};
 use kotoba_isolation::reader::{NAMED_MAX, PartitionRead};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::erasure::{Erasure, Request, Target};
 use crate::{Transaction, TransactionManager, supervision::activity::Activity};
@@ -63,7 +63,9 @@ impl TransactionManager {
             let is_settled =
                 |database: &Database| database.status == DatabaseStatus::Failed || !database.is_incomplete();
             let settled = changes.wait_for(|directory| directory.get(next).is_none_or(is_settled));
-            _ = timeout_at(began + erasure.wait.max(self.router.deadline), settled).await.map(drop);
+            _ = timeout(erasure.wait.max(self.router.deadline).saturating_sub(began.elapsed()), settled)
+                .await
+                .map(drop);
             let directory = databases.directory();
             let Some(database) = directory.get(next).filter(|it| it.status != DatabaseStatus::Failed) else {
                 continue;

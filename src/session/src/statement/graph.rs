@@ -421,6 +421,15 @@ impl Graph for Transaction {
     async fn change_databases(&mut self, command: DatabaseCommand) -> Result<bool, Failure> {
         let (databases, login) =
             (self.manager.databases().map_err(failure)?, self.activity.client.login.clone());
+        if Box::pin(databases.branches_before_an_erasure(&login, &command)).await {
+            let description = "A node whose history was erased since is copied in its earliest remaining version, even if it was created later. \
+                               A relationship whose history was erased is left out.";
+            self.warn(
+                "History.Erased",
+                "There was an erasure after this point in time.",
+                description.to_owned(),
+            );
+        }
         Box::pin(databases.defer_command(&login, self.begin_administration()?, command)).await
     }
 

@@ -136,13 +136,13 @@ fn a_marked_directory_says_so_and_is_the_same_otherwise() {
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("marks");
     assert_eq!(format(), 2);
     Identity::mark(dir.path(), FeatureLevel::CURRENT).expect("marks");
-    assert_eq!(format(), 10);
+    assert_eq!(format(), 11);
     // The cluster is written by one who opened the directory before it was marked.
     let genesis = genesis_with(&identity);
     let membership = identity.found(genesis).expect("founds").clone();
-    assert_eq!(format(), 10);
+    assert_eq!(format(), 11);
     Identity::mark(dir.path(), FeatureLevel::CONTENTS).expect("changes nothing");
-    assert_eq!(format(), 10);
+    assert_eq!(format(), 11);
     let again = Identity::open(dir.path(), &node("n1")).expect("opens");
     assert_eq!((again.incarnation(), again.membership()), (identity.incarnation(), Some(&membership)));
 }
