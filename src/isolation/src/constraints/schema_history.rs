@@ -12,6 +12,8 @@ use super::catalogue::Catalogue;
 
 /// The history travels with the registers.
 const RECORDS_MAX: usize = 1024;
+/// Of names and definitions. It is well below the limit of a register, so that no change of the schema fails for its history.
+const BYTES_MAX: usize = 512 << 10;
 
 /// The value of its register.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +66,13 @@ impl SchemaHistory {
             });
         }
         let expired = self.records.iter().take_while(|record| record.timestamp < horizon).count();
-        for record in self.records.drain(..expired.max(self.records.len().saturating_sub(RECORDS_MAX))) {
+        let mut bytes = 0;
+        let fitting = self.records.iter().rev().take(RECORDS_MAX).take_while(|record| {
+            bytes += record.name.len() + record.definition.len();
+            bytes <= BYTES_MAX
+        });
+        let excess = self.records.len() - fitting.count();
+        for record in self.records.drain(..expired.max(excess)) {
             *complete_from = record.timestamp.including();
         }
     }
@@ -98,4 +106,19 @@ fn names_not_in<'a>(catalogue: &'a Catalogue, other: &Catalogue) -> BTreeSet<&'a
 fn retain(catalogue: &mut Catalogue, is_kept: impl Fn(&str) -> bool) {
     catalogue.rules.retain(|rule| is_kept(&rule.name));
     catalogue.search_indexes.retain(|index| is_kept(&index.name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_records_give_way_when_the_history_is_too_large() {
+        let record = |at| Record { timestamp: Timestamp(at), name: "i".into(), definition: vec![0; 5000] };
+        let mut history =
+            SchemaHistory { complete_from: Some(Timestamp::ZERO), records: (1..=200).map(record).collect() };
+        history.record(&Catalogue::default(), &Catalogue::default(), Timestamp(201), Timestamp::ZERO);
+        assert_eq!(history.records.len(), BYTES_MAX / 5001);
+        assert_eq!(history.complete_from, Some(history.records[0].timestamp));
+    }
 }

@@ -96,7 +96,7 @@ impl TransactionManager {
                 Err(_) if databases.directory().is_purged(next) => {}
                 // Several of its nodes have a key.
                 Err(error) if error.code() == ErrorCode::Statement => {
-                    reach.held_by.push(label(&directory, next))
+                    reach.held_by.push(label(&directory, next));
                 }
                 Err(error) => return Err(error),
             }

@@ -15,7 +15,8 @@ use super::{
 };
 use crate::check::{Verdict, Violation};
 
-const ERASE: &str = "CALL db.erase($0, {historyOnly: $1, wait: duration({seconds: $2})})";
+const ERASE: &str = "CALL db.erase($0, {historyOnly: $1, wait: duration({seconds: $2})})
+    YIELD nodes, relationships, unknown, pending RETURN nodes, relationships, unknown, pending";
 const SET: &str =
     "OPTIONAL MATCH (n) WHERE elementId(n) = $0 OPTIONAL MATCH ()-[r]->() WHERE elementId(r) = $0
     SET n.secret = $1, r.secret = $1";
