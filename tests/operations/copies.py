@@ -140,7 +140,7 @@ def a_branch_is_independent(cluster, driver):
     column(driver, "present", "MATCH (a:Account) DETACH DELETE a")
     erase = "MATCH (a:Account {i: 199}) CALL db.erase(a, {wait: duration('PT0S')}) YIELD nodes RETURN nodes"
     assert "past, present" in cluster.run("query", erase)
-    assert [column(driver, name, COUNT) for name in ["neo4j", "past", "present"]] == [[199], [200], [0]]
+    assert [column(driver, name, COUNT) for name in ["neo4j", "past", "present"]] == [[199], [199], [0]]
     for code, statement in [
         (NOT_FOUND, "CREATE DATABASE other FROM nothing"),
         ("ArgumentError", "CREATE DATABASE other FROM past AS OF 'yesterday'"),

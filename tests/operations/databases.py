@@ -241,7 +241,7 @@ def tenants_see_nothing_of_each_other(cluster, driver):
     for words in [["node", "get", cid], ["block", "get", cid], ["changes"], ["status"], ["query", COUNT]]:
         assert "KDB-0053" in cluster.run(*words, "--user=bob", "--database=acme", fails=True)
     cluster.run("block", "get", cid, "--user=bob", "--database=big-one.eu", fails=True)
-    assert "KDB-0050" in cluster.run("load", cluster.directory / "default", "mine", "--user=ann", fails=True)
+    assert "KDB-0050" in cluster.run("load", cluster.directory / "all/databases/copy", "mine", "--user=ann", fails=True)
     assert cluster.page("bob", "acme", "query", statement=COUNT) == cluster.page("bob", "#1", "overview") == 404
     assert cluster.page("bob", None, "overview")["databases"] == ["big-one.eu"]
     with ann.session(database="acme") as session, session.begin_transaction() as transaction:

@@ -24,7 +24,8 @@ def run(program, address, *words, code=0):
 
 
 def export(address, *flags):
-    return sorted(run(TODAY, address, "export", *flags).splitlines())
+    # Earlier releases cannot export a snapshot. Nothing is written meanwhile.
+    return sorted(run(TODAY, address, "export", "--consistency=eventual", *flags).splitlines())
 
 
 def is_last_replaced(address):

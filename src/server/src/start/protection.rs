@@ -36,7 +36,7 @@ pub(super) fn founding_refusal(config: &NodeConfig) -> Option<ClusterError> {
 
 /// Refuses a new node without peers before it writes anything.
 pub(super) fn check_settings(config: &NodeConfig) -> Result<(), ClusterError> {
-    let is_new = || !fs::exists(&config.data_dir.join(identity::FILE)).unwrap_or(true);
+    let is_new = || !fs::exists(config.data_dir.join(identity::FILE)).unwrap_or(true);
     founding_refusal(config).filter(|_| config.peers.is_empty() && is_new()).map_or(Ok(()), Err)
 }
 
