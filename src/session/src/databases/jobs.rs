@@ -122,6 +122,10 @@ impl Databases {
                 JobStep::Copy(job) => Box::pin(self.copy(job)).await?,
                 JobStep::Restart(job) => Box::pin(self.restart(&job)).await?,
                 JobStep::Replace(replacement) => Box::pin(self.replace(id, replacement)).await?,
+                // A copy has a job of its own, and two coordinators would undo each other's pauses for ever.
+                JobStep::Await(other) if self.directory().get(other).is_some_and(|it| it.copy.is_some()) => {
+                    break;
+                }
                 JobStep::Await(other) => Box::pin(self.finish(other, true)).await?,
                 JobStep::Schedule(epoch) => {
                     let period =
