@@ -259,7 +259,7 @@ impl Directory {
                 database.begin_epoch(Starting);
                 (database.kept_until, database.lineage.expires) = (None, None);
                 self.names.insert(database.name.clone(), id);
-                self.promote(id, self.usurper(id)?)?;
+                self.promote(id, self.replacing_ancestor(id)?)?;
             }
             DatabaseCommand::Finish(id, epoch) => {
                 let database = self.get_mut(id)?;

@@ -111,9 +111,9 @@ impl Directory {
     }
 
     /// The ancestor that has replaced a database.
-    pub(super) fn usurper(&self, id: DatabaseId) -> Option<DatabaseId> {
-        let is_usurper = |other: &DatabaseId| *other > id && self.name(*other) == self.name(id);
-        self.ancestry(id).filter(is_usurper).last()
+    pub(super) fn replacing_ancestor(&self, id: DatabaseId) -> Option<DatabaseId> {
+        let has_replaced_it = |other: &DatabaseId| *other > id && self.name(*other) == self.name(id);
+        self.ancestry(id).filter(has_replaced_it).last()
     }
 
     pub(super) fn set_parent(&mut self, id: DatabaseId, parent: Option<DatabaseId>, fork: u64) -> Option<()> {
