@@ -17,6 +17,8 @@ use tokio::{runtime::Handle, time::sleep};
 use crate::{progress::Count, settings::Settings};
 
 const POLL: Duration = Duration::from_millis(50);
+/// A request that times out ends the restore, and there is no other node to turn to. So it outlasts a slow disk or a busy machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Loads a backup as a new database, and returns its id. The loader sorts in `scratch`.
 pub(super) async fn add_database(
@@ -33,13 +35,14 @@ pub(super) async fn add_database(
 
 /// Runs the new node on a free port of loopback, where neither clients nor future members find it.
 pub(super) async fn start_alone(settings: &Settings) -> Result<RunningNode, ClusterError> {
-    let config = NodeConfig {
+    let mut config = NodeConfig {
         listen: (Ipv4Addr::LOCALHOST, 0).into(),
         peers: Vec::new(),
         bolt: None,
         without_passwords: false,
         ..settings.clone().into_node_config()
     };
+    config.tuning.network.request_timeout = config.tuning.network.request_timeout.max(REQUEST_TIMEOUT);
     let node = start::start(config, default_loader()).await?;
     while !node.services.is_serving().await {
         if node.has_ended() {
