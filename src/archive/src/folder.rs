@@ -79,7 +79,11 @@ impl Folder {
     }
 
     pub(crate) async fn write_head(&self, segment: Segment, head: &Head) -> Result<u64, ClusterError> {
-        self.write(segment, postcard::to_allocvec(head).expect("plain data always encodes")).await
+        self.write(
+            segment,
+            postcard::to_allocvec(&(head, &head.metadata.branches)).expect("plain data always encodes"),
+        )
+        .await
     }
 
     pub(crate) async fn read(&self, name: impl Display + Copy) -> Result<Vec<u8>, ClusterError> {
@@ -89,7 +93,14 @@ impl Folder {
     }
 
     pub(crate) async fn head(&self, segment: Segment) -> Result<Head, ClusterError> {
-        postcard::from_bytes(&self.read(segment).await?).map_err(|_| self.damaged(segment))
+        let bytes = self.read(segment).await?;
+        let (mut head, rest) =
+            postcard::take_from_bytes::<Head>(&bytes).map_err(|_| self.damaged(segment))?;
+        // The heads of c3c9cbcd end here.
+        if !rest.is_empty() {
+            head.metadata.branches = postcard::from_bytes(rest).map_err(|_| self.damaged(segment))?;
+        }
+        Ok(head)
     }
 
     pub(crate) fn key(&self, name: impl Display) -> String {

@@ -173,6 +173,9 @@ pub struct Metadata {
     pub anchors: TimeAnchors,
     /// In the default database: the others.
     pub databases: Vec<(DatabaseId, String, DatabaseOptions)>,
+    /// The branches among those, each with its nearest ancestor that is archived with it. They follow the head's other fields.
+    #[serde(skip)]
+    pub branches: Vec<(DatabaseId, DatabaseId)>,
 }
 
 /// The object that has a segment's name. It is written last.

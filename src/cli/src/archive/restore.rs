@@ -1,6 +1,7 @@
 //! `archive fetch` and `archive restore`.
 
 use std::{
+    collections::BTreeMap,
     env,
     path::{Path, PathBuf},
     time::Duration,
@@ -93,6 +94,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
         let (node, accounts) =
             (start_alone(&inner).await?, Accounts::decode(fetched.metadata.registers.get(Register::Users))?);
         let loading = async {
+            let mut new_ids = BTreeMap::from([(DatabaseId::DEFAULT, DatabaseId::DEFAULT)]);
             for (id, name, options) in others {
                 let backup = scratch(unfinished.path())?;
                 let advise = |error: ClusterError| {
@@ -109,6 +111,16 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
                 let new = add_database(&node, (name, options), saved, backup.path()).await?;
                 grant(&node, &accounts, id, new).await?;
                 summaries.push(summary);
+                new_ids.insert(id, new);
+            }
+            // An erasure follows these links, also past a database that was left out.
+            let parents = BTreeMap::from_iter(fetched.metadata.branches.iter().copied());
+            for (id, new) in &new_ids {
+                let ancestors = std::iter::successors(parents.get(id), |id| parents.get(id));
+                if let Some(parent) = ancestors.take(parents.len()).find_map(|ancestor| new_ids.get(ancestor))
+                {
+                    node.services.serving()?.databases.adopt_branch(*new, *parent).await?;
+                }
             }
             Ok(())
         };

@@ -93,14 +93,19 @@ impl Source for LayoutSource {
             registers.set(Register::Settings, manager.settings().encode());
             let (meta, directory) = manager.router.handle.shared.meta_and_directory();
             let others =
-                directory.iter().filter(|(id, _)| database.id.is_default() && directory.is_open(*id));
+                || directory.iter().filter(|(id, _)| database.id.is_default() && directory.is_open(*id));
+            let open_ancestor = |id| {
+                let mut ancestors = std::iter::successors(Some(id), |id| directory.get(*id)?.parent).skip(1);
+                ancestors.find(|ancestor| directory.is_open(*ancestor))
+            };
             Ok(Metadata {
                 cluster_id: manager.cluster_id(),
                 partitions: self.partitions(),
                 replication_factor: meta.replication_factor,
                 registers,
                 anchors: Arc::unwrap_or_clone(database.anchors()),
-                databases: others.map(|(id, other)| (id, other.name.clone(), other.options)).collect(),
+                databases: others().map(|(id, other)| (id, other.name.clone(), other.options)).collect(),
+                branches: others().filter_map(|(id, _)| Some((id, open_ancestor(id)?))).collect(),
             })
         })
     }
