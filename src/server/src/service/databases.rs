@@ -47,6 +47,7 @@ impl Serving {
             transactions,
             own_session: Arc::default(),
             usage: Arc::default(),
+            node_usage: Arc::clone(&self.node_usage),
             verify: Arc::clone(&self.verify),
             queue: self.queue.clone(),
             databases: Arc::clone(&self.databases),

@@ -68,12 +68,17 @@ struct Sight {
 
 impl Sight {
     async fn of(
-        Serving { router, queue, usage, databases, logs, .. }: &Serving,
+        Serving { router, queue, node_usage, databases, logs, .. }: &Serving,
     ) -> Result<Self, ClusterError> {
         let groups = router.handle.status().await;
         let groups = groups.map_err(|error| kotoba_node::handle::of_request(error, PartitionId(0)))?;
         let (shared, routing) = (&router.handle.shared, &router.routing);
-        let (history, other_groups) = (usage.get(router).await, other_groups(&router.handle).await);
+        let routers = || {
+            let directory = shared.directory();
+            let managers = directory.all().filter_map(|(_, database)| databases.get(database.layout));
+            managers.map(|manager| Arc::clone(&manager.router)).collect()
+        };
+        let (history, other_groups) = (node_usage.get(routers).await, other_groups(&router.handle).await);
         Ok(Self {
             own: shared.peer,
             meta: routing.meta(),

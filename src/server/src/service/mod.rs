@@ -105,7 +105,9 @@ pub struct Serving {
     users: Arc<Users>,
     slow: Arc<SlowStatements>,
     logs: Logs,
+    /// The history of this database, and of all databases.
     usage: Arc<history::usage::UsageMeter>,
+    node_usage: Arc<history::usage::UsageMeter>,
     began: Instant,
 }
 
@@ -133,6 +135,7 @@ impl Serving {
             slow: Arc::default(),
             logs,
             usage: Arc::default(),
+            node_usage: Arc::default(),
             began: Instant::now(),
         }
     }

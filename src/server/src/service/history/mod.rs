@@ -68,8 +68,10 @@ impl Services {
 
     async fn do_get_history(&self) -> Result<v1::GetHistoryResponse, ClusterError> {
         let serving = self.serving()?;
-        let (retention, usage) =
-            (serving.transactions.retention()?, serving.usage.get(&serving.router).await);
+        let (retention, usage) = (
+            serving.transactions.retention()?,
+            serving.usage.get(|| vec![Arc::clone(&serving.router)]).await,
+        );
         Ok(v1::GetHistoryResponse {
             retention_micros: retention.period,
             horizon: retention.horizon().0,

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::history::{Usage, UsageScan};
 use kotoba_node::routing::Router;
 use kotoba_runtime::tasks;
@@ -11,7 +10,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long an asker waits for a new figure. Then it gets the previous one.
+/// How long a caller waits for a new figure. Then it gets the previous one.
 const WAIT: Duration = Duration::from_millis(200);
 /// A figure is kept so many times as long as its scan took.
 const KEPT_FACTOR: u32 = 20;
@@ -27,17 +26,17 @@ struct State {
 }
 
 impl UsageMeter {
-    /// `None` until the first scan has ended.
-    pub(crate) async fn get(self: &Arc<Self>, router: &Arc<Router>) -> Option<Usage> {
+    /// The sum over some databases. `None` until the first scan has ended.
+    pub(crate) async fn get(self: &Arc<Self>, routers: impl FnOnce() -> Vec<Arc<Router>>) -> Option<Usage> {
         let begins = self.0.send_if_modified(|state| {
             let begins = !state.is_scanning && state.kept_until.is_none_or(|until| until <= Instant::now());
             state.is_scanning |= begins;
             begins
         });
         if begins {
-            let (meter, router, began) = (Arc::clone(self), Arc::clone(router), Instant::now());
+            let (meter, routers, began) = (Arc::clone(self), routers(), Instant::now());
             kotoba_runtime::spawn(async move {
-                let usage = scan(&router).await;
+                let usage = scan(&routers).await;
                 let kept_until = Some(Instant::now() + began.elapsed() * KEPT_FACTOR);
                 meter.0.send_modify(|state| {
                     *state = State { usage: usage.or(state.usage), is_scanning: false, kept_until }
@@ -50,10 +49,13 @@ impl UsageMeter {
 }
 
 /// `None`: a replica could not be read, or the node has stopped.
-async fn scan(router: &Router) -> Option<Usage> {
-    let (routing, mut total, began) = (&router.routing, Usage::default(), Instant::now());
-    let partitions = (0..routing.meta().map.partition_count).map(PartitionId);
-    for partition in partitions.filter(|partition| routing.is_here(partition.group())) {
+async fn scan(routers: &[Arc<Router>]) -> Option<Usage> {
+    let (mut total, began, mut replicas) = (Usage::default(), Instant::now(), Vec::new());
+    for router in routers {
+        let here = router.partitions().filter(|partition| router.routing.is_here(partition.group()));
+        replicas.extend(here.map(|partition| (router, partition)));
+    }
+    for (router, partition) in replicas {
         let mut scan = UsageScan::new(router.handle.layout.group(partition.group()));
         let usage = loop {
             let (reads, step) = (Arc::clone(&router.reads), Instant::now());
