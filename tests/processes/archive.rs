@@ -259,3 +259,47 @@ async fn other_accounts_have_no_access_even_to_folders_that_were_open() {
     until("closed folders", || folders.iter().all(is_private)).await;
     nodes.cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_keeps_the_lineage_of_branches_and_the_ids_of_entities() {
+    const ENTITIES: &str = "USE nested MATCH (a)-[r]->(b) RETURN [x IN [a, r, b] | [id(x), elementId(x), properties(x)]] ORDER BY id(r)";
+    let mut nodes = Archived::start(1, OFTEN).await;
+    nodes.create("shop").await;
+    rows(&nodes.client, "USE shop CREATE (p:Person)-[r:HAS]->() SET p.name = 'Ann', r.since = 1").await;
+    let file = nodes.cluster.path("edges.csv");
+    fs::write(&file, "from,to\na,b\nb,c\n").unwrap();
+    nodes
+        .cluster
+        .command(&["import", "--database=shop", "--type=TO", file.to_str().unwrap()])
+        .await
+        .success();
+    for statement in
+        ["CREATE DATABASE trial FROM shop", "CREATE DATABASE nested FROM trial", "DROP DATABASE trial"]
+    {
+        rows(&nodes.client, statement).await;
+    }
+    nodes.until_archived("nested").await;
+    rows(&nodes.client, "USE nested MATCH (a)-[r]->() MERGE (a)-[s:ALSO]->(a) SET s.x = 1, r.x = 1").await;
+    let before = rows(&nodes.client, ENTITIES).await;
+    assert_eq!(before.len(), 6);
+    assert_eq!(nodes.cluster.terminate(0).await, 0);
+
+    nodes.cluster.begin_anew();
+    let line = nodes.cluster.command_line(0);
+    nodes.command("restore", &[&line[0], &line[1], &line[2]]).await.success();
+    nodes.cluster.launch(0);
+    let client = nodes.cluster.client(WAIT_TIMEOUT).await;
+    assert_eq!(until_ok(&client, ENTITIES).await, before);
+    for name in 0..8 {
+        nodes
+            .cluster
+            .command(&["node", "create", "--database=nested", &format!("name={name}")])
+            .await
+            .success();
+    }
+    let distinct = "USE nested CALL { MATCH (x) RETURN id(x) AS id UNION MATCH ()-[x]->() RETURN id(x) AS id } RETURN count(id)";
+    assert_eq!(integer(&client, distinct).await, 5 + 6 + 8);
+    let erase = "USE shop MATCH (p:Person) CALL db.erase(p) YIELD erasedIn RETURN 'nested' IN erasedIn";
+    assert_eq!(rows(&client, erase).await, [[Value::Boolean(true)]]);
+    nodes.cluster.finish();
+}

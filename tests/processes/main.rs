@@ -22,6 +22,7 @@ mod cli_usage;
 mod cluster_secret;
 mod command;
 mod commits;
+mod committed_states;
 mod conflicts;
 mod consistency;
 mod constraints;

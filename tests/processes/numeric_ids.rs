@@ -1,11 +1,15 @@
 //! `id()` is small, unique and the same everywhere: at each node, over Bolt, and after a restart or a restore.
 
-use std::{collections::BTreeSet, io::Cursor, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Cursor,
+    ops::ControlFlow,
+};
 
 use kotoba_db_cluster::{
     Parameters,
     client::{Client, v1},
-    graph::{Cid, GraphMachine, snapshot},
+    graph::{GraphMachine, snapshot},
     placement::PartitionId,
     query::Value,
     storage::graph_store::{KeyRange, MemoryStore, Order, ReadView as _, clear_prefix},
@@ -14,8 +18,10 @@ use kotoba_db_cluster::{
 use crate::{
     backup::restore,
     bolt::{BEGIN, COMMIT, Driver, RESET, map},
+    command::run,
     draining::bolt_address,
     harness::{Cluster, WAIT_TIMEOUT, service},
+    history::{integer, rows, start_alone, until_ok},
 };
 
 /// Half of the entities get a second version, whose block has no key.
@@ -84,7 +90,7 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numeric_ids_of_single_writes_are_derived_and_seeks_conflict_like_other_reads() {
+async fn seeks_of_numeric_ids_conflict_like_other_reads() {
     let mut cluster = Cluster::prepare(1, 4);
     cluster.launch(0);
     cluster.until_serving().await;
@@ -93,16 +99,14 @@ async fn numeric_ids_of_single_writes_are_derived_and_seeks_conflict_like_other_
         Value::Integer(id) => id,
         ref other => panic!("{other:?} is no id"),
     };
-    let cid = cluster.command(&["node", "create", "name=Ann"]).await.success().stdout;
-    let digest = *cid.trim().parse::<Cid>().unwrap().digest();
-    let derived = (u64::from_be_bytes(*digest.first_chunk().unwrap()) >> 1).cast_signed();
-    assert_eq!(id("MATCH (n {name: 'Ann'}) RETURN id(n)").await, derived);
+    cluster.command(&["node", "create", "name=Ann"]).await.success();
+    let assigned = id("MATCH (n {name: 'Ann'}) RETURN id(n)").await;
 
     let mut driver = Driver::log_on(&bolt_address(&cluster, 0).await, "", "").unwrap();
     // One node allocates consecutive ids, so the second seek finds nothing until the other write.
     let next = id("CREATE (n) RETURN id(n)").await + 1;
     for (sought, found, other) in
-        [(next, "<0>", "CREATE ()"), (derived, "<1>", "MATCH (n {name: 'Ann'}) SET n.name = 'Bo'")]
+        [(next, "<0>", "CREATE ()"), (assigned, "<1>", "MATCH (n {name: 'Ann'}) SET n.name = 'Bo'")]
     {
         driver.ask(BEGIN, &[map(&[])]).unwrap();
         let seek =
@@ -113,6 +117,127 @@ async fn numeric_ids_of_single_writes_are_derived_and_seeks_conflict_like_other_
         assert!(refusal.contains("Outdated"), "{refusal}");
         driver.ask(RESET, &[]).unwrap();
     }
+    cluster.finish();
+}
+
+/// The ids of a database's entities by their element ids. They must be distinct and small, and readers and writers must find each.
+async fn checked_ids(client: &Client, database: &str) -> BTreeMap<String, i64> {
+    let mut ids = BTreeMap::new();
+    for pattern in ["(x)", "()-[x]->()"] {
+        let all = until_ok(
+            client,
+            &format!("USE {database} MATCH {pattern} RETURN elementId(x), id(x) ORDER BY id(x)"),
+        )
+        .await;
+        let own = Vec::from_iter(all.iter().map(|row| match &row[..] {
+            [Value::String(element), Value::Integer(id)] => (element.to_string(), *id),
+            row => panic!("{row:?}"),
+        }));
+        let sought = Vec::from_iter(own.iter().map(|(_, id)| *id));
+        for write in ["", "SET x.gone = null"] {
+            let seek = format!(
+                "USE {database} UNWIND {sought:?} AS id MATCH {pattern} WHERE id(x) = id {write} RETURN elementId(x), id ORDER BY id"
+            );
+            assert_eq!(rows(client, &seek).await, all, "{seek}");
+        }
+        ids.extend(own);
+    }
+    assert_eq!(BTreeSet::from_iter(ids.values()).len(), ids.len(), "{ids:?}");
+    assert!(ids.values().all(|id| (0..1 << 53).contains(id)), "{ids:?}");
+    ids
+}
+
+/// Adds entities in every way to a database, and checks that the earlier ones keep their ids.
+async fn add_in_every_way(
+    cluster: &Cluster,
+    client: &Client,
+    database: &str,
+    round: u32,
+    ids: &mut BTreeMap<String, i64>,
+) {
+    assert_eq!(&checked_ids(client, database).await, ids, "round {round}");
+    let target = format!("--database={database}");
+    let command = async |words: &[&str]| {
+        cluster.command(&[words, &[&target]].concat()).await.success().stdout.trim().to_owned()
+    };
+    rows(client, &format!("USE {database} {CREATE}")).await;
+    // The constraint turns this write into a transaction.
+    let guarded = command(&["node", "create", "--label=A", &format!("code={round}")]).await;
+    let plain = command(&["node", "create", &format!("round={round}")]).await;
+    command(&["edge", "create", &plain, "TO", &guarded]).await;
+    let file = cluster.path(&format!("edges-{round}.csv"));
+    let edges = String::from_iter((0..20).map(|at| format!("r{round}n{at},r{round}n{}\n", at + 1)));
+    std::fs::write(&file, format!("from,to\n{edges}")).unwrap();
+    command(&["import", "--type=TO", file.to_str().unwrap()]).await;
+    let now = checked_ids(client, database).await;
+    assert_eq!(now.len(), ids.len() + 60 + 3 + 41, "round {round}");
+    assert!(ids.iter().all(|(element, id)| now[element] == *id), "round {round}");
+    *ids = now;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_way_in_gives_small_distinct_ids_that_outlive_copies_and_repartitioning() {
+    let (mut cluster, client) = start_alone(4, "").await;
+    let mut ids = BTreeMap::new();
+    for statement in [
+        "CREATE DATABASE shop OPTIONS {partitions: 4}",
+        "USE shop CREATE CONSTRAINT FOR (a:A) REQUIRE a.code IS UNIQUE",
+    ] {
+        rows(&client, statement).await;
+    }
+    add_in_every_way(&cluster, &client, "shop", 0, &mut ids).await;
+
+    // Every database allocates the same ids, and an export has them in its keys.
+    rows(&client, "UNWIND range(1, 30) AS code CREATE (:A {code: code})-[:R]->(:B)").await;
+    let export = cluster.path("export.jsonl");
+    std::fs::write(&export, cluster.command(&["export"]).await.success().stdout).unwrap();
+    cluster.command(&["import", "--database=shop", export.to_str().unwrap()]).await.success();
+    let with_export = checked_ids(&client, "shop").await;
+    assert_eq!(with_export.len(), ids.len() + 90);
+    ids = with_export;
+
+    // The last layout has the partition numbers of the first again.
+    for (round, (source, branch, partitions)) in (1..).zip([("shop", "fewer", 2), ("fewer", "more", 4)]) {
+        rows(
+            &client,
+            &format!("CREATE DATABASE {branch} FROM {source} OPTIONS {{partitions: {partitions}}}"),
+        )
+        .await;
+        add_in_every_way(&cluster, &client, branch, round, &mut ids).await;
+    }
+    cluster.command(&["verify"]).await.success();
+
+    let backup = cluster.path("backup");
+    cluster.command(&["backup", "--database=more", backup.to_str().unwrap()]).await.success();
+    cluster.begin_anew();
+    cluster.start_from(&backup, &["--partitions=3"]).await;
+    cluster.until_raised().await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    add_in_every_way(&cluster, &client, "neo4j", 3, &mut ids).await;
+    cluster.command(&["verify"]).await.success();
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_offline_import_assigns_ids_that_later_writes_do_not_repeat() {
+    let mut cluster = Cluster::prepare(1, 2);
+    let (file, backup) = (cluster.path("first.csv"), cluster.path("backup"));
+    std::fs::write(&file, "from,to\na,b\nb,c\nc,d\n").unwrap();
+    run(&[
+        "import",
+        "--type=TO",
+        "--partitions=2",
+        "--to-backup",
+        backup.to_str().unwrap(),
+        file.to_str().unwrap(),
+    ])
+    .await
+    .success();
+    cluster.start_from(&backup, &[]).await;
+    let client = cluster.client(WAIT_TIMEOUT).await;
+    let mut ids = checked_ids(&client, "neo4j").await;
+    assert_eq!(integer(&client, "MATCH (n) RETURN count(n)").await, 4);
+    add_in_every_way(&cluster, &client, "neo4j", 0, &mut ids).await;
     cluster.finish();
 }
 
@@ -140,7 +265,7 @@ async fn numeric_ids_below_their_feature_level_are_those_of_older_members() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn numeric_ids_are_indexed_when_a_partition_of_an_older_program_is_opened() {
     let mut cluster = Cluster::prepare(1, 1);
-    cluster.launch(0);
+    cluster.launch_with_settings(0, "max_feature_level = 10");
     cluster.until_serving().await;
     cluster.command(&["query", CREATE]).await.success();
     let mut request = tonic::Request::new(v1::BackupPartitionRequest { partition: 0 });

@@ -699,6 +699,9 @@ pub struct LookupResponse {
     pub generations: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "2")]
     pub staleness: ::core::option::Option<Staleness>,
+    /// The partition's clock. An edge to one of these nodes gets no lower timestamp.
+    #[prost(uint64, tag = "3")]
+    pub clock: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrawRequest {

@@ -11,6 +11,7 @@ use kotoba_graph::{
     Cid,
     archive::{Outline, Record, Version},
     bulk::Item,
+    numeric_id,
 };
 use kotoba_node::backup::{BackupWriter, SavedPartition, Shape};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -28,6 +29,8 @@ pub(crate) struct Merger<'d> {
     snapshot: Timestamp,
     horizon: Timestamp,
     last_index: u64,
+    /// Above the serial numbers of all ids, also of the entities that are gone.
+    next_id: u64,
     by_source: Sorter,
     removals: BTreeMap<Cid, Removal>,
     users: BTreeMap<u64, String>,
@@ -67,8 +70,8 @@ impl Lifetime {
 #[derive(Serialize, Deserialize)]
 enum JoinRecord {
     Node(Lifetime),
-    /// With its target, and the generation of that.
-    Edge(Cid, u64, Version),
+    /// With its target, the generation of that, and its id.
+    Edge(Cid, u64, Version, Option<i64>),
 }
 
 impl<'d> Merger<'d> {
@@ -79,6 +82,7 @@ impl<'d> Merger<'d> {
             snapshot,
             horizon: Timestamp::ZERO,
             last_index: 0,
+            next_id: 0,
             by_source,
             removals: BTreeMap::new(),
             users: BTreeMap::new(),
@@ -102,12 +106,12 @@ impl<'d> Merger<'d> {
                 Record::User(key, name) => _ = self.users.insert(key, name),
                 Record::Survivor(version) => {
                     // A placeholder for the versions that were erased before the archiver could read them.
-                    if !range.is_empty() && version.is_truncated {
+                    if !range.is_empty() && version.has_lost_predecessors() {
                         let mut placeholder = version.clone();
                         placeholder.index = 0;
                         self.push(&placeholder, Timestamp::ZERO)?;
                     }
-                    self.last_index = self.last_index.max(version.index);
+                    self.note(&version);
                     let removal = self.removals.entry(version.identity()).or_default();
                     if version.outline()?.is_deletion {
                         removal.deleted_below = removal.deleted_below.max(version.index);
@@ -129,12 +133,17 @@ impl<'d> Merger<'d> {
         Ok(())
     }
 
-    fn push(&mut self, version: &Version, floor: Timestamp) -> Result<(), ClusterError> {
+    fn note(&mut self, version: &Version) {
         self.last_index = self.last_index.max(version.index);
+        self.next_id = self.next_id.max(version.id.map_or(0, numeric_id::serial_after));
+    }
+
+    fn push(&mut self, version: &Version, floor: Timestamp) -> Result<(), ClusterError> {
+        self.note(version);
         push(
             &mut self.by_source,
             &[version.node().digest(), &version.entity, &(!version.index).to_be_bytes()],
-            &(version, floor),
+            &(version, floor, version.id),
         )
     }
 
@@ -155,11 +164,13 @@ impl<'d> Merger<'d> {
             is_truncated: false,
             erased: 0,
         };
-        let (mut versions, intact) = (Input::new(self.by_source, progress)?, Removal::default());
-        while let Some((Version { entity, .. }, _)) = versions.next.clone() {
+        let (mut versions, intact) =
+            (Input::<(Version, Timestamp, Option<i64>)>::new(self.by_source, progress)?, Removal::default());
+        while let Some((Version { entity, .. }, ..)) = versions.next.clone() {
             let identity = Cid::from_digest(entity.last_chunk().copied().unwrap_or_default());
             let mut history =
-                std::iter::from_fn(|| versions.next_if(|(version, _)| version.entity == entity).transpose());
+                std::iter::from_fn(|| versions.next_if(|(version, ..)| version.entity == entity).transpose())
+                    .map(|record| record.map(|(version, floor, id)| (with_id(version, id), floor)));
             output.add_entity(
                 &mut history,
                 self.removals.get(&identity).unwrap_or(&intact),
@@ -174,14 +185,15 @@ impl<'d> Merger<'d> {
         while let Some(record) = joined.next_if(|_| true)? {
             match record {
                 JoinRecord::Node(lifetime) => target = Some(lifetime),
-                JoinRecord::Edge(node, generation, edge) => {
+                JoinRecord::Edge(node, generation, edge, id) => {
                     if target.as_ref().is_some_and(|target| target.has(node, generation, &edge)) {
-                        write(&mut writer, shape, edge)?;
+                        write(&mut writer, shape, with_id(edge, id))?;
                     }
                 }
             }
         }
         drop(joined);
+        writer.raise_next_id(self.next_id);
         for group in shape.groups() {
             writer.add(&Item::clock(group, position.index, clock))?;
             if is_truncated || self.horizon > Timestamp::ZERO {
@@ -222,9 +234,9 @@ impl Output {
                 && outline.endpoints.is_none()
                 && oldest.index >= removal.deleted_below
                 && oldest.timestamp >= removal.below_timestamp;
-            let Some(survivor) = survivor
-                .filter(|survivor| is_kept && survivor.is_truncated && survivor.timestamp >= snapshot)
-            else {
+            let Some(survivor) = survivor.filter(|survivor| {
+                is_kept && survivor.has_lost_predecessors() && survivor.timestamp >= snapshot
+            }) else {
                 return Ok(());
             };
             let is_first = outline.previous.is_none();
@@ -237,7 +249,7 @@ impl Output {
         }
 
         // An erased node gets its key back when it is created again.
-        let (last_generation, mut key) = (outline.generation, None);
+        let (last_generation, mut key, mut id) = (outline.generation, None, None);
         while let Some(previous) = outline.previous {
             let Some((version, its_floor)) = history.next().transpose()? else {
                 floor = Timestamp::ZERO;
@@ -255,7 +267,7 @@ impl Output {
                 }
                 break;
             }
-            key = key.or(oldest.key.take());
+            (key, id) = (key.or(oldest.key.take()), id.or(oldest.id.take()));
             oldest.is_truncated = false;
             self.add_version(oldest, outline)?;
             (oldest, outline, floor) = (version, earlier, its_floor);
@@ -269,7 +281,7 @@ impl Output {
                 oldest.timestamp
             )));
         }
-        oldest.key = oldest.key.or(key);
+        (oldest.key, oldest.id) = (oldest.key.or(key), oldest.id.or(id));
         self.add_oldest(oldest, outline, last_generation, floor)
     }
 
@@ -291,7 +303,8 @@ impl Output {
 
     fn add_version(&mut self, version: Version, outline: Outline) -> Result<(), ClusterError> {
         self.clock = self.clock.max(version.timestamp.including());
-        self.is_truncated |= version.is_truncated;
+        self.is_truncated |= version.has_lost_predecessors();
+        let id = version.id;
         match outline.endpoints {
             None => write(&mut self.writer, self.shape, version),
             Some(ends)
@@ -303,12 +316,18 @@ impl Output {
                 push(
                     &mut self.by_target,
                     &[ends.target.digest(), &[1]],
-                    &JoinRecord::Edge(ends.target, ends.target_generation, version),
+                    &JoinRecord::Edge(ends.target, ends.target_generation, version, id),
                 )
             }
             Some(_) => Ok(()),
         }
     }
+}
+
+/// A version's encoding leaves its id out, so the sorts carry that beside it.
+fn with_id(mut version: Version, id: Option<i64>) -> Version {
+    version.id = id;
+    version
 }
 
 /// The floor of the newest first version among erased ones.

@@ -60,6 +60,9 @@ impl FeatureLevel {
     /// Members prove their identity by signatures.
     #[doc(hidden)]
     pub const MEMBER_KEYS: Self = Self::LINEAGE;
+    /// Partitions assign numeric ids, and a transaction leaves one version of an entity that it has created.
+    #[doc(hidden)]
+    pub const ASSIGNED_IDS: Self = Self::LINEAGE;
     /// The highest one of release 0.2, whose `backup` does not state what it reads.
     #[doc(hidden)]
     pub const RELEASE_0_2: Self = Self::NEW_NODES;

@@ -114,7 +114,8 @@ pub struct EdgeBlock {
 pub struct VersionBlock {
     /// The CID of the entity's first block.
     pub identity: Cid,
-    /// The version before this one: the first block or another version block.
+    /// The version before this one: the first block or another version block. [`Self::NO_PREVIOUS`] in an *initial version*, which
+    /// takes the place of the first block if the transaction that created the entity has also changed it.
     pub previous: Cid,
     /// Which life of the entity this version belongs to.
     pub generation: Generation,
@@ -122,6 +123,16 @@ pub struct VersionBlock {
     pub deleted: bool,
     /// All properties after the change.
     pub properties: Properties,
+}
+
+impl VersionBlock {
+    /// The link of an initial version: a digest of zeros.
+    pub const NO_PREVIOUS: Cid = Cid::from_digest([0; 32]);
+}
+
+/// Whether a block is a version without a predecessor.
+pub(crate) fn is_initial_version(block: &[u8]) -> bool {
+    matches!(Block::outline(block), Ok(Block::Version(version)) if version.previous == VersionBlock::NO_PREVIOUS)
 }
 
 /// What a block says of its entity beside its properties. From feature level 3 on; a block without it has the bytes that it

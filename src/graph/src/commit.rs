@@ -98,7 +98,7 @@ pub struct Preamble<'a> {
     pub user: &'a str,
     /// An issued timestamp, to which the clock rises. For a new edge: one that was known before its target was checked.
     pub known: Timestamp,
-    /// The transaction commits single writes of several requests, so each write is a commit of its own.
+    /// The transaction commits single writes, so each is a commit of its own, and the partition assigns the ids of new entities.
     pub is_batch: bool,
 }
 
@@ -121,7 +121,7 @@ impl<'a> Preamble<'a> {
 pub(super) struct Author {
     user: u64,
     pub(super) known: Timestamp,
-    is_batch: bool,
+    pub(super) is_batch: bool,
 }
 
 impl Applying<'_> {

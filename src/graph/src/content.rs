@@ -12,7 +12,7 @@ use kotoba_txn::Timestamp;
 use crate::{
     Cid,
     cursor::Cursor,
-    digest::{counts, row_sum, version_sum},
+    digest::{counts, id_sum, row_sum, version_sum},
     history::{Horizon, shared_values},
     index,
     rows::{
@@ -36,10 +36,10 @@ pub(super) fn split_key(key: &[u8]) -> Option<(&[u8], Index)> {
 /// What an item adds to the digest.
 pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
     match split_key(key) {
-        Some((_, index)) => {
+        Some((entity, index)) => {
             // What cannot be read is found by whoever takes it.
             let item = VersionItem::parse(value).unwrap_or_default();
-            version_sum(Cid::of(item.block), item.when(index))
+            version_sum(Cid::of(item.block), item.when(index)).wrapping_add(id_sum(entity, item.id))
         }
         None => row_sum(key, value),
     }
@@ -115,18 +115,18 @@ fn versions(
     let (mut version_key, mut value) = (Vec::new(), Vec::new());
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
         let (head, block) = Head::split(key, row)?;
-        let mut origin = Origin::of(&head);
+        let (mut id, mut origin) = (head.id, Origin::of(&head));
         let mut show = |when: When, block: &[u8]| {
             version_key.clear();
             version_key.extend_from_slice(key);
             version_key.extend_from_slice(&when.index.0.to_be_bytes());
-            // A page that resumes within an entity meets the last shown version first, so the origin is not repeated.
-            let origin = origin.take();
+            // A page that resumes within an entity meets the last shown version first, so these are not repeated.
+            let (id, origin) = (id.take(), origin.take());
             if after.is_some_and(|after| version_key.as_slice() <= after) {
                 return ControlFlow::Continue(());
             }
             value.clear();
-            rows::put_item(&mut value, when, origin.as_ref(), block);
+            rows::put_item(&mut value, when, id, origin.as_ref(), block);
             visit(&version_key, &value)
         };
         if head.version.is_some() {

@@ -69,8 +69,8 @@ impl Cut {
     ) -> Result<Self, ImportError> {
         let (mut cut, mut outcomes) = (Self { below, ..Self::default() }, Vec::new());
         snapshot::each_item(group, reader, |key, value| {
-            if cut.level > FeatureLevel::FIRST && rows::names_commit(&key, value) {
-                cut.level = cut.level.max(FeatureLevel::COMMIT_IDS);
+            if cut.level > FeatureLevel::FIRST {
+                cut.level = cut.level.max(rows::level_of_item(&key, value).unwrap_or_default());
             }
             match rows::table_of(&key) {
                 Some(OUTCOME) => {
@@ -98,9 +98,12 @@ impl Cut {
                     below.map_or(Ok(()), |below| check_snapshot(horizon.oldest, below))?;
                 }
                 Some(GUARD) => cut.constraints = Defined::parse(value)?.guard.version,
-                Some(table @ (NODE | OUT)) if below.is_some() => {
+                Some(table @ (NODE | OUT)) if let Some(below) = below => {
                     let item = VersionItem::parse(value)?;
-                    if item.origin.is_some() && item.timestamp >= below && !ends_life(item.block) {
+                    if was_erased_below(below, &item)
+                        && item.timestamp >= Some(below)
+                        && !ends_life(item.block)
+                    {
                         *(if table == NODE { &mut cut.erased_nodes } else { &mut cut.erased_edges }) += 1;
                     }
                 }
@@ -142,13 +145,11 @@ impl Cut {
 
     /// What is left of an item.
     pub(super) fn keep(&self, key: &[u8], value: Bytes) -> Result<Option<Bytes>, StoreError> {
-        if self.below.is_none() {
-            return Ok(Some(value));
-        }
+        let Some(below) = self.below else { return Ok(Some(value)) };
         let stays = match (content::split_key(key), rows::table_of(key)) {
             (Some((_, index)), table) => {
                 let item = VersionItem::parse(&value)?;
-                outlives_cut(table, &item) || !self.is_later(index, item.timestamp)
+                outlives_cut(below, table, &item) || !self.is_later(index, item.timestamp)
             }
             (None, Some(INTENT | HELD | RECORD)) => false,
             (None, Some(OUTCOME)) => !self.outcomes.contains(key),
@@ -162,8 +163,14 @@ impl Cut {
 }
 
 /// The earliest remaining version of an erased node stays, and so does a tombstone: edges need them, and they keep the generation.
-pub(crate) fn outlives_cut(table: Option<u8>, item: &VersionItem<'_>) -> bool {
-    item.origin.is_some() && (table == Some(NODE) || ends_life(item.block))
+pub(crate) fn outlives_cut(below: Timestamp, table: Option<u8>, item: &VersionItem<'_>) -> bool {
+    was_erased_below(below, item) && (table == Some(NODE) || ends_life(item.block))
+}
+
+/// Whether the oldest version of an entity may have lost a predecessor below a timestamp.
+fn was_erased_below(below: Timestamp, item: &VersionItem<'_>) -> bool {
+    let created = item.origin.as_ref().and_then(|origin| origin.created);
+    item.has_lost_predecessors() && created.is_none_or(|created| created < below)
 }
 
 /// A replica, however far behind, has its part of every multi-partition transaction below the returned timestamp.

@@ -56,6 +56,12 @@ pub(crate) fn version_sum(version: Cid, When { index, number, .. }: When) -> u12
     u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
+/// What an entity's stored numeric id adds to the digest. The entity's key ends with its identity, which is a hash already.
+pub(crate) fn id_sum(entity: &[u8], id: Option<i64>) -> u128 {
+    let factor = entity.last_chunk().copied().map_or(0, u128::from_le_bytes) | 1;
+    id.map_or(0, |id| factor.wrapping_mul(u128::from(id.cast_unsigned()) + 1))
+}
+
 /// Whether a row belongs to the state that replicas must agree on.
 pub(crate) fn counts(key: &[u8]) -> bool {
     let forgotten = mutant!(M54) && matches!(table_of(key), Some(SESSION | OUTCOME));

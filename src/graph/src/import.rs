@@ -12,7 +12,7 @@ use crate::{
     Block, Cid, EdgeBlock, Kind, RequestId,
     command::{self, KIND_IMPORT},
     machine::{Applying, ROWS_PER_ENTRY},
-    rows,
+    rows::{self, Creation},
     session::Request,
     stored::{Stored, decode_storable},
     transaction::fingerprint,
@@ -92,19 +92,20 @@ impl Applying<'_> {
         self.overlay.reserve(new.len() * ROWS_PER_ENTRY);
         let (when, created) = (self.when(self.clock), new.len() as u32);
         for (cid, block, edge) in new {
+            let creation = Creation { when, id: self.assign_id()? };
             if let Some(edge) = &edge {
                 let first = (cid, Bytes::copy_from_slice(block));
                 Stored::begin_edge(
                     self.group,
                     first,
                     edge,
-                    when,
+                    creation,
                     self.activation,
                     &mut self.overlay,
                     &mut self.sums,
                 );
             } else {
-                Stored::write_node(self.group, cid, block, when, &mut self.overlay, &mut self.sums);
+                Stored::write_node(self.group, cid, block, creation, &mut self.overlay, &mut self.sums);
                 self.living.add(cid);
             }
             self.log_change(cid, if edge.is_some() { Kind::Edge } else { Kind::Node }, when, None);

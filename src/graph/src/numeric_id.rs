@@ -1,31 +1,45 @@
 //! Numeric ids, which Cypher's `id()` returns.
 //!
-//! An entity's id is a function of its first block, so it never changes and every backup format keeps it. If the block's key was
-//! generated with an id in it, that is the *allocated* id. Any other entity has a *derived* id, the first 63 bits of its identity.
+//! An id never changes. It has one of three sources, of which the first that applies counts:
 //!
-//! | table | key behind it |
-//! |---|---|
-//! | `2f` by allocated id | id (u64), identity |
+//! 1. It is *stored* in the entity's row. A partition *assigns* one to each entity that a single write or an import creates, whose
+//!    block must depend on nothing but its content. It consists of the partition's number and a serial number.
+//! 2. It is *allocated* by a transaction's coordinator, which needs it before the commit, and carried in the key that `CREATE` generates.
+//! 3. It is *derived*: the first 63 bits of the identity. Only entities from below feature level 11 have such an id.
+//!
+//! Assigned and allocated ids lie in disjoint ranges below 2^53.
+//!
+//! | table | key behind it | value |
+//! |---|---|---|
+//! | `2f` by stored or allocated id | id (u64), identity | |
+//! | `39` next id | | the next serial number (u64). Repartitioning treats it as a key whose hash is the partition's number |
 
 use std::{
     ops::{ControlFlow, Range},
     sync::LazyLock,
 };
 
+use bytes::Bytes;
 use data_encoding::{Encoding, Specification};
-use kotoba_consensus::raft::GroupId;
+use kotoba_base::{level::FeatureLevel, limits::PARTITIONS_MAX};
+use kotoba_consensus::{placement::PartitionId, raft::GroupId};
 use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, Known, Order, ReadView, StoreError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    Cid, Kind, NodeBlock,
+    Block, Cid, EdgeBlock, Kind, Marks, NodeBlock, Properties,
     cursor::Cursor,
-    rows::{self, EDGE, KEY_PREFIX, NODE, NUMERIC_ID, OUT},
+    machine::Applying,
+    rows::{self, EDGE, KEY_PREFIX, NEXT_ID, NODE, NUMERIC_ID, OUT},
     stored::Stored,
 };
 
 /// Allocated ids are below this, so a double holds each exactly.
 const ID_LIMIT: i64 = 1 << 53;
+/// The ids that one partition can assign.
+const SERIALS: u64 = 1 << 36;
+/// Assigned ids are below this, and claimed ranges above.
+const ASSIGNED_LIMIT: i64 = (PARTITIONS_MAX as u64 * SERIALS).cast_signed();
 /// The ids that a node claims at a time.
 const RANGE_IDS: i64 = 1 << 20;
 /// A generated key has 8 random bytes, 7 of the id, and 5 of a checksum that tells it from a user's key.
@@ -39,12 +53,60 @@ static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
     Specification { symbols, ..Specification::new() }.encoding().expect("32 different symbols")
 });
 
-/// The ids for a claim. Different claims of a cluster get disjoint ranges. Each cluster begins at a place of its own, so the ids in
-/// another cluster's export are unlikely to be in use here.
+/// The id with a serial number in a partition. `None`: the partition has used all of its ids.
+#[must_use]
+pub fn assigned(group: GroupId, serial: u64) -> Option<i64> {
+    let partition = u64::from(PartitionId::of_group(group.local())?.0);
+    (serial < SERIALS).then(|| (partition * SERIALS + serial).cast_signed())
+}
+
+/// The lowest serial number from which on no partition assigns this id.
+#[must_use]
+pub fn serial_after(id: i64) -> u64 {
+    if id < ASSIGNED_LIMIT { id.cast_unsigned() % SERIALS + 1 } else { 0 }
+}
+
+pub(crate) fn next_key(group: GroupId) -> [u8; KEY_PREFIX] {
+    rows::fixed_key(group, NEXT_ID, &[])
+}
+
+pub(crate) fn parse_next(row: &[u8]) -> Result<u64, StoreError> {
+    row.try_into().map(u64::from_le_bytes).map_err(|_| StoreError::Damaged("the next numeric id"))
+}
+
+impl Applying<'_> {
+    /// Takes the partition's next id, from feature level 11.
+    pub(crate) fn assign_id(&mut self) -> Result<Option<i64>, StoreError> {
+        if self.level < FeatureLevel::ASSIGNED_IDS {
+            return Ok(None);
+        }
+        let serial = self.next_id()?;
+        self.overlay.replace(&next_key(self.group), &serial.saturating_add(1).to_le_bytes())?;
+        Ok(assigned(self.group, serial))
+    }
+
+    /// Keeps the partition from assigning the ids that a copy's source has used.
+    pub(crate) fn raise_next_id(&mut self, serial: u64) -> Result<(), StoreError> {
+        let serial = self.next_id()?.max(serial);
+        self.overlay.replace(&next_key(self.group), &serial.to_le_bytes())
+    }
+
+    fn next_id(&mut self) -> Result<u64, StoreError> {
+        self.overlay.get(&next_key(self.group))?.map_or(Ok(0), |row| parse_next(&row))
+    }
+}
+
+/// The ids for a claim. Different claims of a database get disjoint ranges. Each cluster begins at a place of its own, so a restored one
+/// rarely has to skip the ranges of its ancestors.
 #[must_use]
 pub fn claimed_range(cluster_id: &str, claim: u64) -> Range<i64> {
     let number = xxh3_64(cluster_id.as_bytes()).wrapping_add(claim) % (ID_LIMIT / RANGE_IDS).cast_unsigned();
-    let start = number.cast_signed() * RANGE_IDS;
+    // A cluster whose place is among the assigned ids moves far away. All others keep the ranges of earlier releases, with which
+    // they serve side by side during an upgrade.
+    let start = match number.cast_signed() * RANGE_IDS {
+        start if start < ASSIGNED_LIMIT => start + ID_LIMIT / 2,
+        start => start,
+    };
     start..start + RANGE_IDS
 }
 
@@ -61,6 +123,23 @@ pub fn generated_key(id: i64, random: [u8; 8]) -> String {
     let checksum = checksum(&bytes);
     bytes[CHECKED_BYTES..].copy_from_slice(&checksum);
     BASE32.encode(&bytes)
+}
+
+/// A first block without its labels and properties, as an [initial version](crate::VersionBlock::previous) is sent with. Its key has the
+/// same id and other random bytes: with the original ones, the identity would confirm a guess of the content. `None`: the key is
+/// not a generated one.
+#[must_use]
+pub fn without_content(first: &[u8]) -> Option<Bytes> {
+    let key = NodeBlock::key_of(first).ok()??;
+    let key = Some(generated_key(in_key(key)?, *blake3::hash(key.as_bytes()).as_bytes().first_chunk()?));
+    match Block::outline(first).ok()? {
+        Block::Node(_) => NodeBlock { key, properties: Properties::new() }.encode().ok(),
+        Block::Edge(edge) => {
+            let marks = Marks { edge_key: key, ..Marks::default() };
+            EdgeBlock { properties: Properties::new(), ..edge }.encode_with(&marks).ok()
+        }
+        Block::Version(_) => None,
+    }
 }
 
 /// The allocated id in the first block of a node or edge. A later version's block has none.
@@ -90,8 +169,11 @@ fn checksum(key: &[u8; KEY_BYTES]) -> [u8; KEY_BYTES - CHECKED_BYTES] {
     std::array::from_fn(|place| hash[place])
 }
 
-/// The allocated id of a stored entity.
+/// The id of a stored entity, unless it is derived.
 pub(super) fn allocated(view: &dyn ReadView, entity: &Stored) -> Result<Option<i64>, StoreError> {
+    if entity.head.id.is_some() {
+        return Ok(entity.head.id);
+    }
     if entity.head.is_truncated || entity.head.kind() == Kind::Node && entity.head.version.is_some() {
         return Ok(entity.head.key.as_deref().and_then(in_key));
     }
@@ -191,11 +273,20 @@ mod tests {
     }
 
     #[test]
+    fn partitions_assign_disjoint_ids_below_the_claimed_ones() {
+        let id = |partition, serial| assigned(PartitionId(partition).group(), serial);
+        assert_eq!([id(0, 0), id(0, 7), id(0, SERIALS)], [Some(0), Some(7), None]);
+        assert_eq!(id(0, SERIALS - 1).map(|id| id + 1), id(1, 0));
+        assert_eq!(id(PARTITIONS_MAX - 1, SERIALS - 1), Some(ASSIGNED_LIMIT - 1));
+        assert_eq!([id(5, 7).unwrap(), ASSIGNED_LIMIT].map(serial_after), [8, 0]);
+    }
+
+    #[test]
     fn claims_get_disjoint_ranges_below_the_limit() {
         let ranges = (ID_LIMIT / RANGE_IDS).cast_unsigned();
         let last = ranges - 1 - xxh3_64(b"cluster") % ranges;
         assert_eq!(claimed_range("cluster", last), ID_LIMIT - RANGE_IDS..ID_LIMIT);
-        assert_eq!(claimed_range("cluster", last + 1), 0..RANGE_IDS);
+        assert!(claimed_range("cluster", last + 1).start >= ASSIGNED_LIMIT);
         assert_eq!(claimed_range("cluster", 1).end, claimed_range("cluster", 2).start);
         assert_ne!(claimed_range("cluster", 1), claimed_range("other", 1));
     }

@@ -17,7 +17,7 @@ use crate::{
     machine::Applying,
     operation::{Changes, GraphOperation},
     outcome::{GraphError, Outcome, Receipt, encode_outcome},
-    rows,
+    rows::{self, Creation},
     session::{Admission, Sessions},
     single::{Extras, Report},
     stored::{Next, Stored},
@@ -180,8 +180,15 @@ impl Applying<'_> {
                 Ok(Ok(Done { guarded: Some((Bytes::copy_from_slice(block), None)), ..created }))
             }
             None => {
-                let when = self.when(self.clock);
-                Stored::write_node(self.group, cid, block, when, &mut self.overlay, &mut self.sums);
+                let (when, id) = (self.when(self.clock), self.assign_id()?);
+                Stored::write_node(
+                    self.group,
+                    cid,
+                    block,
+                    Creation { when, id },
+                    &mut self.overlay,
+                    &mut self.sums,
+                );
                 self.log_change(cid, Kind::Node, when, None);
                 self.living.add(cid);
                 Ok(Ok(created))
@@ -239,12 +246,12 @@ impl Applying<'_> {
                 Ok(Ok(Done { guarded: Some((block, Some(place))), ..Done::new(cid, cid, Change::Created) }))
             }
             None => {
-                let when = self.when(self.clock);
+                let (when, id) = (self.when(self.clock), self.assign_id()?);
                 Stored::begin_edge(
                     self.group,
                     (cid, block),
                     &edge,
-                    when,
+                    Creation { when, id },
                     self.activation,
                     &mut self.overlay,
                     &mut self.sums,

@@ -57,7 +57,7 @@ impl Prefix {
     fn head(&self) -> Head {
         let when =
             When { index: Index(self.index), number: Some(Timestamp(self.timestamp)), stamp: self.stamp };
-        Head::first(when, Some(self.target()))
+        Head::first(when.into(), Some(self.target()))
     }
 }
 
@@ -104,9 +104,11 @@ pub(super) fn pack(key: &[u8], head: &Head, block: &[u8]) -> Option<Vec<u8>> {
         stamp: head.stamp,
     };
     let mut row = Vec::with_capacity(block.len());
+    head.put_tagged(&mut row);
     row.push(FLAG | head.stamp.map_or(0, |_| IS_STAMPED));
     head.stamp.inspect(|stamp| stamp.put(&mut row));
-    let mut row = postcard::to_extend(&prefix, row).ok().filter(|_| prefix.head() == *head)?;
+    let mut row =
+        postcard::to_extend(&prefix, row).ok().filter(|_| Head { id: head.id, ..prefix.head() } == *head)?;
     [first, second, third].into_iter().for_each(|part| row.extend_from_slice(part));
     Some(row)
 }
@@ -151,6 +153,7 @@ mod tests {
             date in proptest::option::of("(fsource|1){0,9}"),
             [index, timestamp, source_generation, target_generation] in any::<[u64; 4]>(),
             stamp in proptest::option::of([0..128_u8, 0..128]),
+            id in proptest::option::of(0..1_i64 << 14),
         ) {
             let [source_generation, target_generation] = [source_generation, target_generation].map(Generation);
             let (source, node) = (Cid::of(b"source"), Cid::of(b"target"));
@@ -161,10 +164,10 @@ mod tests {
             let key = rows::out_key(GroupId(1), source, &edge.label, Cid::of(&block));
             let stamp = stamp.map(|bytes| Stamp::split(&bytes).unwrap().0);
             let when = When { index: Index(index), number: Some(Timestamp(timestamp)), stamp };
-            let head = Head::first(when, Some(FarEnd { node, source_generation, target_generation }));
+            let head = Head::first(rows::Creation { when, id }, Some(FarEnd { node, source_generation, target_generation }));
 
             let row = pack(&key, &head, &block).unwrap();
-            prop_assert!(row.len() + 90 < block.len());
+            prop_assert!(row.len() + 87 < block.len());
             prop_assert_eq!(Head::parse(&row).unwrap(), head.clone());
             prop_assert_eq!(Head::split(&key, &row).unwrap(), (head.clone(), block[..].into()));
             prop_assert!(Head::split(&key, &row[..30]).is_err());

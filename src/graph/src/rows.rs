@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 
 use bytes::{BufMut, Bytes};
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
 use kotoba_storage::graph_store::{Batch, Known, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
-use crate::{Cid, Generation, Kind, commit::Stamp, packed_edge};
+use crate::{Cid, EdgeBlock, Generation, Kind, block::is_initial_version, commit::Stamp, packed_edge};
 
 /// Position, digest: see [`Applied`].
 pub(crate) const APPLIED: u8 = 0x00;
@@ -51,7 +52,7 @@ pub(crate) const KEYED: u8 = 0x2c;
 pub(crate) const CHANGE: u8 = 0x2d;
 /// Former rows of [`LABELLED`] and [`VALUED`]: see `index`.
 pub(crate) const RETIRED: u8 = 0x2e;
-/// Entities by their allocated ids: see `numeric_id`.
+/// Entities by their numeric ids: see `numeric_id`.
 pub(crate) const NUMERIC_ID: u8 = 0x2f;
 /// Sessions by client.
 pub(crate) const SESSION: u8 = 0x30;
@@ -71,6 +72,8 @@ pub(crate) const GUARD: u8 = 0x36;
 pub(crate) const USER: u8 = 0x37;
 /// The [seal](crate::seal), and the state of [copies](crate::copy). Backups have none of it.
 pub(crate) const SEAL: u8 = 0x38;
+/// The serial number of the next numeric id: see `numeric_id`.
+pub(crate) const NEXT_ID: u8 = 0x39;
 
 /// Bytes of a key before what identifies the row.
 pub(crate) const KEY_PREFIX: usize = 5;
@@ -209,6 +212,12 @@ pub(crate) struct FarEnd {
 }
 
 impl FarEnd {
+    /// The target of an edge.
+    pub(crate) fn of(edge: &EdgeBlock) -> Self {
+        let &EdgeBlock { target: node, source_generation, target_generation, .. } = edge;
+        Self { node, source_generation, target_generation }
+    }
+
     pub(crate) fn put(&self, out: &mut impl BufMut) {
         out.put_slice(self.node.digest());
         out.put_u64_le(self.source_generation.0);
@@ -243,12 +252,17 @@ pub(crate) struct Head {
     pub(crate) target: Option<FarEnd>,
     /// The key in the first block of a node that has later ones, or of a truncated edge.
     pub(crate) key: Option<String>,
-    /// The oldest versions, including the first, were collected or erased.
+    /// The first block is not stored: it was collected or erased, or the entity began with an initial version.
     pub(crate) is_truncated: bool,
+    /// The numeric id, unless it follows from the first block.
+    pub(crate) id: Option<i64>,
+    /// The timestamp of the first version, once that is erased.
+    pub(crate) created: Option<Timestamp>,
 }
 
 /// A head with everything, up to the text of its key.
-pub(crate) const HEAD_BYTES_MAX: usize = 17 + Stamp::BYTES_MAX + 48 + 40 + 4;
+pub(crate) const HEAD_BYTES_MAX: usize = 2 * (1 + VARINT_BYTES_MAX) + 17 + Stamp::BYTES_MAX + 48 + 40 + 4;
+const VARINT_BYTES_MAX: usize = 10;
 
 const DELETED: u8 = 1;
 const HAS_TARGET: u8 = 2;
@@ -257,6 +271,39 @@ const HAS_KEY: u8 = 8;
 const IS_NUMBERED: u8 = 16;
 const IS_TRUNCATED: u8 = 32;
 pub(crate) const IS_STAMPED: u8 = 128;
+/// The tags of the optional fields before a row's flags. No row has them as flags, because a truncated entity is always changed.
+const ID_TAG: u8 = IS_TRUNCATED;
+const CREATED_TAG: u8 = IS_TRUNCATED | DELETED;
+
+pub(crate) fn put_varint(out: &mut impl BufMut, number: u64) {
+    out.put_slice(
+        postcard::to_slice(&number, &mut [0; VARINT_BYTES_MAX]).expect("there is room for a varint"),
+    );
+}
+
+fn split_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    postcard::take_from_bytes(bytes).ok()
+}
+
+/// Splits off a number if the row begins with its tag.
+fn split_tagged(tag: u8, row: &[u8]) -> Result<(Option<u64>, &[u8]), StoreError> {
+    let Some(tagged) = row.strip_prefix(&[tag]) else { return Ok((None, row)) };
+    split_varint(tagged).map(|(number, rest)| (Some(number), rest)).ok_or(StoreError::Damaged("an entity"))
+}
+
+/// The creation of an entity.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Creation {
+    pub(crate) when: When,
+    /// See [`Head::id`].
+    pub(crate) id: Option<i64>,
+}
+
+impl From<When> for Creation {
+    fn from(when: When) -> Self {
+        Self { when, id: None }
+    }
+}
 
 /// When a version was written: a log index, and the number of its transaction where that is not the clock there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -275,8 +322,8 @@ impl When {
 
 impl Head {
     /// Of an entity that has only its first version.
-    pub(crate) fn first(When { index, number, stamp }: When, target: Option<FarEnd>) -> Self {
-        let generation = Generation::FIRST;
+    pub(crate) fn first(Creation { when, id }: Creation, target: Option<FarEnd>) -> Self {
+        let (When { index, number, stamp }, generation) = (when, Generation::FIRST);
         Self {
             deleted: false,
             generation,
@@ -287,6 +334,8 @@ impl Head {
             target,
             key: None,
             is_truncated: false,
+            id,
+            created: None,
         }
     }
 
@@ -311,6 +360,7 @@ impl Head {
     pub(crate) fn row<'r>(&'r self, block: &'r [u8], room: &'r mut [u8; HEAD_BYTES_MAX]) -> [&'r [u8]; 3] {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let mut out = &mut room[..];
+        self.put_tagged(&mut out);
         out.put_u8(
             flag(self.deleted, DELETED)
                 | flag(self.target.is_some(), HAS_TARGET)
@@ -341,22 +391,38 @@ impl Head {
         [&room[..bytes], self.key.as_deref().unwrap_or_default().as_bytes(), block]
     }
 
+    /// Writes the fields that precede the flags of both a packed and an unpacked row.
+    pub(crate) fn put_tagged(&self, out: &mut impl BufMut) {
+        let fields = [(ID_TAG, self.id.map(i64::cast_unsigned)), (CREATED_TAG, self.created.map(|at| at.0))];
+        for (tag, number) in fields.into_iter().filter_map(|(tag, number)| Some((tag, number?))) {
+            out.put_u8(tag);
+            put_varint(out, number);
+        }
+    }
+
     /// The head of an entity's row.
     pub(crate) fn parse(row: &[u8]) -> Result<Self, StoreError> {
-        match row.first() {
-            Some(flags) if flags & !IS_STAMPED == packed_edge::FLAG => packed_edge::head(row),
-            _ => Self::split_unpacked(row).map(|(head, _)| head),
-        }
+        Self::split_with(row, |packed| Ok((packed_edge::head(packed)?, Cow::default()))).map(|(head, _)| head)
     }
 
     /// The head and the block of an entity's row.
     pub(crate) fn split<'r>(key: &[u8], row: &'r [u8]) -> Result<(Self, Cow<'r, [u8]>), StoreError> {
-        match row.first() {
-            Some(flags) if flags & !IS_STAMPED == packed_edge::FLAG => {
-                packed_edge::unpack(key, row).map(|(head, block)| (head, block.into()))
-            }
-            _ => Self::split_unpacked(row).map(|(head, block)| (head, block.into())),
-        }
+        Self::split_with(row, |packed| {
+            packed_edge::unpack(key, packed).map(|(head, block)| (head, block.into()))
+        })
+    }
+
+    fn split_with<'r>(
+        row: &'r [u8],
+        unpack: impl FnOnce(&[u8]) -> Result<(Self, Cow<'r, [u8]>), StoreError>,
+    ) -> Result<(Self, Cow<'r, [u8]>), StoreError> {
+        let (id, row) = split_tagged(ID_TAG, row)?;
+        let (created, row) = split_tagged(CREATED_TAG, row)?;
+        let (head, block) = match row.first() {
+            Some(flags) if flags & !IS_STAMPED == packed_edge::FLAG => unpack(row)?,
+            _ => Self::split_unpacked(row).map(|(head, block)| (head, block.into()))?,
+        };
+        Ok((Self { id: id.map(u64::cast_signed), created: created.map(Timestamp), ..head }, block))
     }
 
     fn split_unpacked(row: &[u8]) -> Result<(Self, &[u8]), StoreError> {
@@ -369,7 +435,7 @@ impl Head {
                 return None;
             }
             let (index, mut rest) = rest.split_first_chunk()?;
-            let mut head = Self::first(When::at(Index(u64::from_le_bytes(*index))), None);
+            let mut head = Self::first(When::at(Index(u64::from_le_bytes(*index))).into(), None);
             if flags & IS_NUMBERED != 0 {
                 let (number, behind) = rest.split_first_chunk()?;
                 (head.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
@@ -479,39 +545,53 @@ pub(crate) fn parse_history_key(key: &[u8]) -> Result<Index, StoreError> {
     Ok(Index(u64::from_be_bytes(*index)))
 }
 
-/// Flags of a version's row. Only snapshots have origins, and only stores share values.
+/// Flags of a version's row. Only snapshots have origins and ids, and only stores share values.
 const HAS_TIMESTAMP: u8 = 1;
 const HAS_ORIGIN: u8 = 2;
 pub(crate) const HAS_SHARED_VALUES: u8 = 4;
 const HAS_STAMP: u8 = 8;
+const HAS_ID: u8 = 16;
+/// A flag of an origin, beside [`HAS_TARGET`] and [`HAS_KEY`].
+const HAS_CREATED: u8 = 4;
 
 /// What a truncated entity still needs of its first block. A snapshot has it with the oldest retained version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     pub(crate) target: Option<FarEnd>,
     pub(crate) key: Option<String>,
+    /// See [`Head::created`].
+    pub(crate) created: Option<Timestamp>,
 }
 
 impl Origin {
     pub(crate) fn of(head: &Head) -> Option<Self> {
-        head.is_truncated.then(|| Self { target: head.target, key: head.key.clone() })
+        head.is_truncated.then(|| Self { target: head.target, key: head.key.clone(), created: head.created })
     }
 
     fn encode(&self) -> Vec<u8> {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let mut out = vec![flag(self.target.is_some(), HAS_TARGET) | flag(self.key.is_some(), HAS_KEY)];
+        let mut out = vec![
+            flag(self.target.is_some(), HAS_TARGET)
+                | flag(self.key.is_some(), HAS_KEY)
+                | flag(self.created.is_some(), HAS_CREATED),
+        ];
         self.target.inspect(|target| target.put(&mut out));
+        self.created.inspect(|created| put_varint(&mut out, created.0));
         out.extend(self.key.iter().flat_map(|key| key.bytes()));
         out
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (&flags, mut rest) =
-            bytes.split_first().filter(|(flags, _)| *flags & !(HAS_TARGET | HAS_KEY) == 0)?;
-        let mut origin = Self { target: None, key: None };
+            bytes.split_first().filter(|(flags, _)| *flags & !(HAS_TARGET | HAS_KEY | HAS_CREATED) == 0)?;
+        let mut origin = Self { target: None, key: None, created: None };
         if flags & HAS_TARGET != 0 {
             let (target, behind) = FarEnd::split(rest)?;
             (origin.target, rest) = (Some(target), behind);
+        }
+        if flags & HAS_CREATED != 0 {
+            let (created, behind) = split_varint(rest)?;
+            (origin.created, rest) = (Some(Timestamp(created)), behind);
         }
         if flags & HAS_KEY != 0 {
             origin.key = Some(std::str::from_utf8(std::mem::take(&mut rest)).ok()?.to_owned());
@@ -520,12 +600,20 @@ impl Origin {
     }
 }
 
-/// A version as snapshots have it, and as history has one without shared values. The log index is in its key.
-pub(crate) fn put_item(out: &mut Vec<u8>, when: When, origin: Option<&Origin>, block: &[u8]) {
+/// A version as snapshots have it, and as history has one without shared values. The log index is in its key. The entity's id
+/// and origin come with its oldest version.
+pub(crate) fn put_item(
+    out: &mut Vec<u8>,
+    when: When,
+    id: Option<i64>,
+    origin: Option<&Origin>,
+    block: &[u8],
+) {
     let When { number, stamp, .. } = when;
     out.push(
         number.map_or(0, |_| HAS_TIMESTAMP)
             | stamp.map_or(0, |_| HAS_STAMP)
+            | id.map_or(0, |_| HAS_ID)
             | origin.map_or(0, |_| HAS_ORIGIN),
     );
     if let Some(number) = number {
@@ -533,6 +621,9 @@ pub(crate) fn put_item(out: &mut Vec<u8>, when: When, origin: Option<&Origin>, b
     }
     if let Some(stamp) = stamp {
         stamp.put(out);
+    }
+    if let Some(id) = id {
+        put_varint(out, id.cast_unsigned());
     }
     if let Some(origin) = origin.map(Origin::encode) {
         out.put_u32_le(u32::try_from(origin.len()).expect("keys are bounded"));
@@ -544,7 +635,7 @@ pub(crate) fn put_item(out: &mut Vec<u8>, when: When, origin: Option<&Origin>, b
 /// The flags of a version's row, when it was written, and the rest.
 pub(crate) fn split_version_prefix(index: Index, row: &[u8]) -> Result<(u8, When, &[u8]), StoreError> {
     let parse = || {
-        let known = HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES | HAS_STAMP;
+        let known = HAS_TIMESTAMP | HAS_ORIGIN | HAS_SHARED_VALUES | HAS_STAMP | HAS_ID;
         let ((&flags, mut rest), mut when) =
             (row.split_first().filter(|(flags, _)| *flags & !known == 0)?, When::at(index));
         if flags & HAS_TIMESTAMP != 0 {
@@ -568,6 +659,18 @@ pub(crate) fn names_commit(key: &[u8], value: &[u8]) -> bool {
     }
 }
 
+/// The lowest feature level that has the format of a snapshot's item, if that is above the level that backups state.
+pub(crate) fn level_of_item(key: &[u8], value: &[u8]) -> Option<FeatureLevel> {
+    let is_of_level_11 = match table_of(key) {
+        Some(NODE | OUT) => VersionItem::parse(value).is_ok_and(|item| {
+            item.id.is_some() || item.origin.is_some_and(|origin| origin.created.is_some())
+        }),
+        table => table == Some(NEXT_ID),
+    };
+    let level_10 = || names_commit(key, value).then_some(FeatureLevel::COMMIT_IDS);
+    is_of_level_11.then_some(FeatureLevel::ASSIGNED_IDS).or_else(level_10)
+}
+
 /// Splits off bytes that begin with their length.
 pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
@@ -579,6 +682,7 @@ pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 pub(crate) struct VersionItem<'i> {
     pub(crate) timestamp: Option<Timestamp>,
     stamp: Option<Stamp>,
+    pub(crate) id: Option<i64>,
     pub(crate) origin: Option<Origin>,
     pub(crate) block: &'i [u8],
 }
@@ -586,7 +690,12 @@ pub(crate) struct VersionItem<'i> {
 impl<'i> VersionItem<'i> {
     pub(crate) fn parse(value: &'i [u8]) -> Result<Self, StoreError> {
         let (flags, When { number: timestamp, stamp, .. }, rest) = split_version_prefix(Index::ZERO, value)?;
-        let parts = match flags & !(HAS_TIMESTAMP | HAS_STAMP) {
+        let (id, rest) = match flags & HAS_ID {
+            0 => Some((None, rest)),
+            _ => split_varint(rest).and_then(|(id, rest)| Some((Some(i64::try_from(id).ok()?), rest))),
+        }
+        .ok_or(StoreError::Damaged("a version"))?;
+        let parts = match flags & !(HAS_TIMESTAMP | HAS_STAMP | HAS_ID) {
             0 => Some((None, rest)),
             HAS_ORIGIN => {
                 split_counted(rest).and_then(|(origin, block)| Some((Some(Origin::parse(origin)?), block)))
@@ -594,7 +703,12 @@ impl<'i> VersionItem<'i> {
             _ => None,
         };
         let (origin, block) = parts.ok_or(StoreError::Damaged("a version"))?;
-        Ok(Self { timestamp, stamp, origin, block })
+        Ok(Self { timestamp, stamp, id, origin, block })
+    }
+
+    /// Whether it is the oldest version of an entity that has had earlier ones.
+    pub(crate) fn has_lost_predecessors(&self) -> bool {
+        self.origin.is_some() && !is_initial_version(self.block)
     }
 
     pub(crate) fn when(&self, index: Index) -> When {

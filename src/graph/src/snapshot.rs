@@ -229,6 +229,7 @@ fn without_stamp(version: &[u8]) -> Option<Vec<u8>> {
     rows::put_item(
         &mut value,
         rows::When { stamp: None, ..item.when(Index::ZERO) },
+        item.id,
         item.origin.as_ref(),
         item.block,
     );
@@ -326,8 +327,8 @@ fn inspect_all(
             }
             check_item(&header, version, &item, &value)?;
             if version == OF_CONTENT {
-                if level > FeatureLevel::FIRST && rows::names_commit(&item, &value) {
-                    level = level.max(FeatureLevel::COMMIT_IDS);
+                if level > FeatureLevel::FIRST {
+                    level = level.max(rows::level_of_item(&item, &value).unwrap_or_default());
                 }
                 take(&mut builder, &item, &value, &mut Unwritten)?;
             }

@@ -13,11 +13,11 @@ use crate::{
     Block, Cid, Generation, Kind,
     block::{Depth, EdgeBlock, NodeBlock, VersionBlock},
     changes::{Activation, ChangeRow, Getter},
-    digest::version_sum,
+    digest::{id_sum, version_sum},
     history::{Horizon, shared_values},
     index::{self, KeyChange},
     keys, level, numeric_id, packed_edge, released,
-    rows::{self, FarEnd, Head, Origin, VersionItem, When},
+    rows::{self, Creation, FarEnd, Head, Origin, VersionItem, When},
 };
 
 /// Where rows go, each in parts.
@@ -219,7 +219,8 @@ impl Stored {
     pub(crate) fn key_rows(&self, group: GroupId) -> Vec<Vec<u8>> {
         let Some(key) = &self.head.key else { return Vec::new() };
         let by_key = (self.head.kind() == Kind::Node).then(|| keys::row_key(group, key, self.identity));
-        let by_id = numeric_id::in_key(key).map(|id| numeric_id::row_key(group, id, self.identity));
+        let id = numeric_id::in_key(key).filter(|_| self.head.id.is_none());
+        let by_id = id.map(|id| numeric_id::row_key(group, id, self.identity));
         by_key.into_iter().chain(by_id).map(Vec::from).collect()
     }
 
@@ -253,12 +254,12 @@ impl Stored {
         group: GroupId,
         identity: Cid,
         block: Bytes,
-        when: When,
+        creation: Creation,
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) -> Self {
-        Self::write_node(group, identity, &block, when, rows, sums);
-        Self { identity, key: rows::node_key(group, identity), head: Head::first(when, None), block }
+        Self::write_node(group, identity, &block, creation, rows, sums);
+        Self { identity, key: rows::node_key(group, identity), head: Head::first(creation, None), block }
     }
 
     /// The same, for whoever has nothing more to do with it.
@@ -266,12 +267,12 @@ impl Stored {
         group: GroupId,
         identity: Cid,
         block: &[u8],
-        when: When,
+        creation: Creation,
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) {
         let key = rows::cid_key(group, rows::NODE, identity);
-        let head = Head::first(when, None);
+        let head = Head::first(creation, None);
         rows.set(&key, &head.row(block, &mut [0; _]), true);
         Self::begin(group, identity, &key, &head, block, rows, sums);
         if let Ok(Some(key)) = NodeBlock::key_of(block) {
@@ -285,20 +286,16 @@ impl Stored {
         group: GroupId,
         (identity, block): (Cid, Bytes),
         edge: &EdgeBlock,
-        when: When,
+        creation: Creation,
         activation: Option<Activation>,
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) -> Self {
-        let target = FarEnd {
-            node: edge.target,
-            source_generation: edge.source_generation,
-            target_generation: edge.target_generation,
-        };
-        let head = Head::first(when, Some(target));
+        let target = FarEnd::of(edge);
+        let head = Head::first(creation, Some(target));
         let key = rows::out_key(group, edge.source, &edge.label, identity);
         Self::link(group, (edge.source, &edge.label, identity), target, false, rows);
-        let timestamp = activation.and_then(|activation| activation.timestamp_of(when));
+        let timestamp = activation.and_then(|activation| activation.timestamp_of(creation.when));
         match timestamp.and_then(|_| packed_edge::pack(&key, &head, &block)) {
             Some(packed) => rows.set(&key, &[&packed], true),
             None => rows.set(&key, &head.row(&block, &mut [0; _]), true),
@@ -320,7 +317,28 @@ impl Stored {
         rows.set(&rows::in_key(group, target.node, label, identity), &[&source], true);
     }
 
-    /// Writes a truncated entity in its oldest retained version.
+    /// Writes an entity without its first block, in its oldest version. `version` is the outline of `block`.
+    pub(crate) fn begin_truncated(
+        group: GroupId,
+        (key, origin): (Vec<u8>, Origin),
+        (version, block): (&VersionBlock, Bytes),
+        creation: Creation,
+        rows: &mut impl Rows,
+        sums: &mut Sums,
+    ) -> Result<Self, StoreError> {
+        let head = Head {
+            deleted: version.deleted,
+            generation: version.generation,
+            version: Some(Cid::of(&block)),
+            key: origin.key,
+            is_truncated: true,
+            created: origin.created,
+            ..Head::first(creation, origin.target)
+        };
+        let entity = Self { identity: version.identity, key, head, block };
+        entity.write_truncated(group, rows, sums).map(|()| entity)
+    }
+
     fn write_truncated(
         &self,
         group: GroupId,
@@ -338,8 +356,10 @@ impl Stored {
         }
         self.write_head(rows, true);
         self.key_rows(group).iter().for_each(|key| rows.add(key, &[]));
+        head.id.inspect(|id| rows.add(&numeric_id::row_key(group, *id, identity), &[]));
         self.index_version(group, self.version(), head.index, rows);
-        sums.content = sums.content.wrapping_add(version_sum(self.version(), head.when()));
+        let sum = version_sum(self.version(), head.when()).wrapping_add(id_sum(&self.key, head.id));
+        sums.content = sums.content.wrapping_add(sum);
         Ok(())
     }
 
@@ -361,10 +381,11 @@ impl Stored {
         rows: &mut impl Rows,
         sums: &mut Sums,
     ) {
-        if let Some(id) = numeric_id::in_block(block) {
+        if let Some(id) = head.id.or_else(|| numeric_id::in_block(block)) {
             rows.add(&numeric_id::row_key(group, id, identity), &[]);
         }
-        sums.content = sums.content.wrapping_add(version_sum(identity, head.when()));
+        let sum = version_sum(identity, head.when()).wrapping_add(id_sum(key, head.id));
+        sums.content = sums.content.wrapping_add(sum);
         sums.add_released(|| {
             let (key, head, block) = (key.to_vec(), head.clone(), Bytes::copy_from_slice(block));
             released::sum_of_first(&Self { identity, key, head, block })
@@ -484,7 +505,7 @@ impl Builder {
     ) -> Result<(), StoreError> {
         let item = VersionItem::parse(row)?;
         let (when, block) = (item.when(index), row.slice_ref(item.block));
-        self.take_version(key, item.origin, when, block, rows)
+        self.take_version(key, item.origin, Creation { when, id: item.id }, block, rows)
     }
 
     /// Like [`Builder::take`], where the version may be the oldest that a truncated entity has left.
@@ -492,55 +513,53 @@ impl Builder {
         &mut self,
         key: &[u8],
         origin: Option<Origin>,
-        when: When,
+        creation: Creation,
         block: Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
-        let Some(origin) = origin else { return self.take(key, when, block, rows) };
-        self.begin_truncated(key, origin, when, block, rows)?;
-        self.log_change(when, None, rows);
+        let Some(origin) = origin else { return self.take(key, creation, block, rows) };
+        self.begin_truncated(key, origin, creation, block, rows)?;
+        self.log_change(creation.when, None, rows);
         Ok(())
     }
 
     fn begin_truncated(
         &mut self,
         key: &[u8],
-        Origin { target, key: own_key }: Origin,
-        when: When,
+        origin: Origin,
+        creation: Creation,
         block: Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
         let damaged = StoreError::Damaged("a version that cannot begin a truncated entity");
-        let Block::Version(VersionBlock { identity, generation, deleted, properties, .. }) =
-            decode_storable(&block)?
-        else {
-            return Err(damaged);
-        };
-        let is_own_row = match (rows::table_of(key), target) {
+        let Block::Version(version) = decode_storable(&block)? else { return Err(damaged) };
+        let VersionBlock { identity, previous, generation, deleted, ref properties } = version;
+        let is_own_row = match (rows::table_of(key), origin.target) {
             (Some(rows::NODE), None) => rows::parse_node_key(key) == Ok(identity),
             (Some(rows::OUT), Some(_)) => rows::parse_edge_key(key)
                 .is_ok_and(|(_, label, edge)| edge == identity && label.len() <= LABEL_BYTES_MAX),
             _ => false,
         };
-        // A partition without a horizon has its whole history.
-        let is_possible =
-            self.horizon != Horizon::default() && self.last.as_ref().is_none_or(|last| last.key != key);
+        let is_possible = match previous {
+            VersionBlock::NO_PREVIOUS => generation == Generation::FIRST && !deleted && creation.id.is_some(),
+            // A partition without a horizon has its whole history.
+            _ => self.horizon != Horizon::default(),
+        } && self.last.as_ref().is_none_or(|last| last.key != key);
         // Each generation takes two log entries.
-        let has_generation = (Generation::FIRST.0..=when.index.0).contains(&generation.0);
+        let has_generation = (Generation::FIRST.0..=creation.when.index.0).contains(&generation.0);
         if !is_own_row || !is_possible || !has_generation || (deleted && !properties.is_empty()) {
             return Err(damaged);
         }
-        let version = Some(Cid::of(&block));
-        let head = Head {
-            deleted,
-            generation,
-            version,
-            key: own_key,
-            is_truncated: true,
-            ..Head::first(when, target)
-        };
-        let entity = self.last.insert(Stored { identity, key: key.to_vec(), head, block });
-        entity.write_truncated(self.group, rows, &mut self.sums)
+        let place = (key.to_vec(), origin);
+        self.last = Some(Stored::begin_truncated(
+            self.group,
+            place,
+            (&version, block),
+            creation,
+            rows,
+            &mut self.sums,
+        )?);
+        Ok(())
     }
 
     fn log_change(&self, when: When, predecessor: Option<Index>, rows: &mut impl Rows) {
@@ -552,37 +571,37 @@ impl Builder {
         }
     }
 
-    /// Takes a version. Its entity's row must have this key.
+    /// Takes a version. Its entity's row must have this key, and only its first version may come with an id.
     ///
     /// # Errors
     /// Where it cannot be the next one there.
     pub(crate) fn take(
         &mut self,
         key: &[u8],
-        when: When,
+        creation: Creation,
         block: Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
         let predecessor = self.last.as_ref().filter(|last| last.key == key).map(|last| last.head.index);
-        self.write(key, when, block, rows)?;
-        self.log_change(when, predecessor, rows);
+        self.write(key, creation, block, rows)?;
+        self.log_change(creation.when, predecessor, rows);
         Ok(())
     }
 
     fn write(
         &mut self,
         key: &[u8],
-        when: When,
+        creation: Creation,
         block: Bytes,
         rows: &mut impl Rows,
     ) -> Result<(), StoreError> {
         let damaged = StoreError::Damaged("a version that cannot follow the one before it");
-        let (group, sums) = (self.group, &mut self.sums);
+        let (group, sums, when) = (self.group, &mut self.sums, creation.when);
         let decoded = decode_storable(&block)?;
         let version = Cid::of(&block);
         // An entity has one first block. A second one would overwrite its row and lose the versions before it.
         match (decoded, self.last.as_mut().filter(|last| last.key == key)) {
-            (Block::Version(next), Some(last)) => {
+            (Block::Version(next), Some(last)) if creation.id.is_none() => {
                 let VersionBlock { identity, previous, generation, deleted, properties } = next;
                 let (head, revives) = (&last.head, last.head.deleted && !deleted);
                 let expected = if revives { head.generation.next() } else { head.generation };
@@ -599,7 +618,7 @@ impl Builder {
                 last.append(group, next, block, rows, sums)
             }
             (Block::Node(_), None) if rows::node_key(group, version) == key => {
-                self.last = Some(Stored::begin_node(group, version, block, when, rows, sums));
+                self.last = Some(Stored::begin_node(group, version, block, creation, rows, sums));
                 Ok(())
             }
             (Block::Edge(edge), None) if rows::out_key(group, edge.source, &edge.label, version) == key => {
@@ -607,7 +626,7 @@ impl Builder {
                     group,
                     (version, block),
                     &edge,
-                    when,
+                    creation,
                     self.activation,
                     rows,
                     sums,

@@ -208,7 +208,16 @@ fn conflict(identity: Identity) -> ReadResponse {
 }
 
 fn bare(identity: Identity) -> Found {
-    Found { of: 0, identity, version: identity, generation: 0, deleted: false, edge: None, block: Vec::new() }
+    Found {
+        of: 0,
+        identity,
+        version: identity,
+        generation: 0,
+        deleted: false,
+        edge: None,
+        block: Vec::new(),
+        id: None,
+    }
 }
 
 impl Applying<'_> {

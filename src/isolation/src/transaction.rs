@@ -10,7 +10,10 @@ use kotoba_txn::{Attempt, PropertySet, Timestamp};
 
 use crate::{
     Environment, Locality, ProjectionWait, ReadSnapshot, Supervisor,
-    access::{cache::ReadCache, numeric_ids::RecentIds},
+    access::{
+        cache::ReadCache,
+        numeric_ids::{OwnIdIndex, RecentIds},
+    },
     memory::{Purpose, Reservation},
     projection::{ProjectionPin, ProjectionSnapshot},
     read_set::{ReadSavepoint, Reads, validation::Validator},
@@ -52,6 +55,7 @@ pub struct Transaction {
     pub(crate) write_set: WriteSet,
     pub(crate) cache: ReadCache,
     pub(crate) recent_ids: RecentIds,
+    pub(crate) id_indexes: [OwnIdIndex; 2],
     /// How often the size of its pages was halved because one did not fit in memory.
     pub(crate) page_shift: u32,
     access: Access,
@@ -80,6 +84,7 @@ impl Transaction {
             snapshot,
             cache: ReadCache::default(),
             recent_ids: RecentIds::default(),
+            id_indexes: Default::default(),
             page_shift: 0,
             access: Access::Reading,
             is_autocommit: false,

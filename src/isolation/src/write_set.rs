@@ -580,6 +580,7 @@ mod tests {
             deleted: false,
             edge: None,
             block: Vec::new(),
+            id: None,
         };
         (0..=REMEMBERED).for_each(|number| changes.read(&found(number)));
         let last = identity(REMEMBERED);

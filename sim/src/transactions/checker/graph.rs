@@ -242,6 +242,7 @@ impl Graph {
             version: *current.cid.digest(),
             generation: current.generation.0,
             deleted: self.content(entity.identity).is_none(),
+            id: None,
             edge: entity.ends.as_ref().map(|ends| Edge {
                 label: ends.label.clone(),
                 source: *ends.source.digest(),

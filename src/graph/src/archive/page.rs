@@ -82,10 +82,10 @@ impl Reader<'_> {
     fn item(&mut self, below: Timestamp, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let Some((entity, index)) = content::split_key(key) else { return Ok(()) };
         let item = VersionItem::parse(value)?;
-        let version = self.version(entity, item.when(index), item.origin, item.block)?;
+        let version = self.version(entity, item.when(index), item.id, item.origin, item.block)?;
         if version.timestamp < below {
             Record::Version(version).append_to(&mut self.page.archived);
-        } else if version.is_truncated {
+        } else if version.has_lost_predecessors() {
             Record::Survivor(version).append_to(&mut self.page.archived);
         }
         Ok(())
@@ -106,8 +106,14 @@ impl Reader<'_> {
             let change = ChangeRow::parse(&key, &row)?;
             let entity = change.entity(self.group, &mut |key| view.get(key))?;
             let (when, block) = entity.version_at(change.when.index, &mut |key| view.get(key))?;
-            Record::Version(self.version(&entity.key, when, Origin::of(&entity.head), &block)?)
-                .append_to(&mut self.page.archived);
+            Record::Version(self.version(
+                &entity.key,
+                when,
+                entity.head.id,
+                Origin::of(&entity.head),
+                &block,
+            )?)
+            .append_to(&mut self.page.archived);
             if self.advance(&key[KEY_PREFIX - 1..]).is_break() {
                 break;
             }
@@ -130,8 +136,14 @@ impl Reader<'_> {
                 },
             )?;
             let (when, block) = entity.version_at(oldest?, &mut |key| view.get(key))?;
-            Record::Survivor(self.version(&entity.key, when, Origin::of(&entity.head), &block)?)
-                .append_to(&mut self.page.archived);
+            Record::Survivor(self.version(
+                &entity.key,
+                when,
+                entity.head.id,
+                Origin::of(&entity.head),
+                &block,
+            )?)
+            .append_to(&mut self.page.archived);
             if self.advance(rest).is_break() {
                 break;
             }
@@ -143,6 +155,7 @@ impl Reader<'_> {
         &mut self,
         entity: &[u8],
         when: When,
+        id: Option<i64>,
         origin: Option<Origin>,
         block: &[u8],
     ) -> Result<Version, StoreError> {
@@ -170,6 +183,7 @@ impl Reader<'_> {
                 target_generation: end.target_generation.0,
             }),
             block: block.to_vec(),
+            id,
         })
     }
 

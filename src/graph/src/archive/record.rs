@@ -4,7 +4,7 @@ use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{Block, Cid, Generation, commit::Stamp};
+use crate::{Block, Cid, Generation, VersionBlock, block::is_initial_version, commit::Stamp, rows};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
@@ -27,14 +27,20 @@ pub struct Version {
     pub index: u64,
     pub timestamp: Timestamp,
     pub(crate) stamp: Option<Stamp>,
-    /// The entity had lost its first version when this one was read. Then `key` is that of its first block.
+    /// The entity had no first block when this version was read. Then `key` is its key.
     pub is_truncated: bool,
     pub key: Option<String>,
     /// Those of an edge, unless the block names them.
     pub(crate) endpoints: Option<Endpoints>,
     #[serde(with = "serde_bytes")]
     pub block: Vec<u8>,
+    /// The entity's stored numeric id. In an archive it precedes the record, behind [`ID_TAG`].
+    #[serde(skip)]
+    pub id: Option<i64>,
 }
+
+/// No variant of [`Record`] has this number.
+const ID_TAG: u8 = 127;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoints {
@@ -54,20 +60,41 @@ pub struct Outline {
 
 impl Record {
     pub fn append_to(&self, out: &mut Vec<u8>) {
+        if let Self::Version(Version { id: Some(id), .. }) | Self::Survivor(Version { id: Some(id), .. }) =
+            self
+        {
+            out.push(ID_TAG);
+            rows::put_varint(out, id.cast_unsigned());
+        }
         *out = postcard::to_extend(self, std::mem::take(out)).expect("plain data always encodes");
     }
 
     /// Decodes consecutive records.
     pub fn decode_all(mut bytes: &[u8]) -> impl Iterator<Item = Result<Self, StoreError>> {
         std::iter::from_fn(move || {
-            let decoded = (!bytes.is_empty()).then(|| postcard::take_from_bytes(bytes))?;
+            let decoded = (!bytes.is_empty()).then(|| Self::split(bytes))?;
             bytes = decoded.as_ref().map_or(&[], |(_, rest)| rest);
             Some(decoded.map(|(record, _)| record).map_err(|_| StoreError::Damaged("an archived record")))
         })
     }
+
+    fn split(bytes: &[u8]) -> postcard::Result<(Self, &[u8])> {
+        let Some(tagged) = bytes.strip_prefix(&[ID_TAG]) else { return postcard::take_from_bytes(bytes) };
+        let ((id, mut record), rest) = postcard::take_from_bytes::<(u64, Self)>(tagged)?;
+        match (&mut record, i64::try_from(id)) {
+            (Self::Version(version) | Self::Survivor(version), Ok(id)) => version.id = Some(id),
+            _ => return Err(postcard::Error::DeserializeBadEncoding),
+        }
+        Ok((record, rest))
+    }
 }
 
 impl Version {
+    /// For an entity's oldest version: whether there were earlier ones.
+    pub fn has_lost_predecessors(&self) -> bool {
+        self.is_truncated && !is_initial_version(&self.block)
+    }
+
     /// The node itself, or the source of the edge. A restore refuses a key that is too short to have one.
     pub fn node(&self) -> Cid {
         Cid::from_digest(self.entity.get(1..).and_then(<[u8]>::first_chunk).copied().unwrap_or_default())
@@ -93,7 +120,7 @@ impl Version {
                 }
             }
             Block::Version(later) => Outline {
-                previous: Some(later.previous),
+                previous: Some(later.previous).filter(|previous| *previous != VersionBlock::NO_PREVIOUS),
                 generation: later.generation.0,
                 is_deletion: later.deleted,
                 endpoints: self.endpoints,

@@ -8,13 +8,13 @@ use kotoba_txn::Timestamp;
 use crate::{
     Cid, EdgeBlock, Generation, archive, content,
     cut::Cut,
-    digest::{row_sum, version_sum},
+    digest::{id_sum, row_sum, version_sum},
     guard::Defined,
     history::Horizon,
-    level,
+    level, numeric_id,
     rows::{
-        self, CLOCK, COUNTERS, FarEnd, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, OUTCOME, Origin,
-        RECORD, SESSION, USER, VersionItem, When,
+        self, CLOCK, COUNTERS, Creation, FarEnd, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, NEXT_ID,
+        OUTCOME, Origin, RECORD, SESSION, USER, VersionItem, When,
     },
     session::Counters,
     transaction::parse_clock,
@@ -32,19 +32,25 @@ pub struct Item {
 
 impl Item {
     /// A new node, whose identity is the CID of `block`.
-    pub fn node(group: GroupId, identity: Cid, block: &[u8], index: Index) -> Self {
-        Self::version(&rows::node_key(group, identity), identity, None, block, When::at(index))
+    pub fn node(group: GroupId, identity: Cid, block: &[u8], index: Index, id: Option<i64>) -> Self {
+        Self::version(
+            &rows::node_key(group, identity),
+            identity,
+            None,
+            block,
+            Creation { when: When::at(index), id },
+        )
     }
 
     /// A new edge, and `block` as its encoding. `group` is that of its source.
-    pub fn edge(group: GroupId, edge: &EdgeBlock, block: &[u8], index: Index) -> Self {
+    pub fn edge(group: GroupId, edge: &EdgeBlock, block: &[u8], index: Index, id: Option<i64>) -> Self {
         let identity = Cid::of(block);
         Self::version(
             &rows::out_key(group, edge.source, &edge.label, identity),
             identity,
             None,
             block,
-            When::at(index),
+            Creation { when: When::at(index), id },
         )
     }
 
@@ -62,7 +68,13 @@ impl Item {
         let item = VersionItem::parse(value)?;
         let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
         let when = When { number: Some(item.timestamp.unwrap_or(clock)), ..item.when(index) };
-        Ok(Self::version(&entity, Cid::of(item.block), item.origin.as_ref(), item.block, when))
+        Ok(Self::version(
+            &entity,
+            Cid::of(item.block),
+            item.origin.as_ref(),
+            item.block,
+            Creation { when, id: item.id },
+        ))
     }
 
     /// The feature level of a partition.
@@ -106,6 +118,11 @@ impl Item {
         Self::plain(rows::key(group, USER, &[&key[KEY_PREFIX..]]), name.into())
     }
 
+    /// The serial number of a partition's next numeric id.
+    pub fn next_id(group: GroupId, serial: u64) -> Self {
+        Self::plain(numeric_id::next_key(group).into(), serial.to_le_bytes().into())
+    }
+
     /// The number of sessions in a partition.
     pub fn session_count(group: GroupId, sessions: u64) -> Self {
         Self::plain(Counters::key(group), Counters::with_sessions(sessions).encode().into())
@@ -115,25 +132,38 @@ impl Item {
         Self { sum: row_sum(&key, &value), key, value }
     }
 
-    fn version(entity: &[u8], version: Cid, origin: Option<&Origin>, block: &[u8], when: When) -> Self {
+    fn version(
+        entity: &[u8],
+        version: Cid,
+        origin: Option<&Origin>,
+        block: &[u8],
+        Creation { when, id }: Creation,
+    ) -> Self {
         let mut value = Vec::with_capacity(1 + size_of::<Timestamp>() + block.len());
-        rows::put_item(&mut value, when, origin, block);
-        Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum: version_sum(version, when) }
+        rows::put_item(&mut value, when, id, origin, block);
+        let sum = version_sum(version, when).wrapping_add(id_sum(entity, id));
+        Self { key: [entity, &when.index.0.to_be_bytes()].concat(), value, sum }
     }
 }
 
 impl archive::Version {
-    /// The item of a snapshot. Only an entity's oldest version may be truncated there.
+    /// The item of a snapshot. Only an entity's oldest version may be truncated or have an id there.
     pub fn into_item(self, group: GroupId) -> Item {
         let target = self.endpoints.map(|ends| FarEnd {
             node: ends.target,
             source_generation: Generation(ends.source_generation),
             target_generation: Generation(ends.target_generation),
         });
-        let origin = self.is_truncated.then_some(Origin { target, key: self.key });
+        let origin = self.is_truncated.then_some(Origin { target, key: self.key, created: None });
         let when = When { index: Index(self.index), number: Some(self.timestamp), stamp: self.stamp };
         let entity = [&rows::group_prefix(group)[..], &self.entity].concat();
-        Item::version(&entity, Cid::of(&self.block), origin.as_ref(), &self.block, when)
+        Item::version(
+            &entity,
+            Cid::of(&self.block),
+            origin.as_ref(),
+            &self.block,
+            Creation { when, id: self.id },
+        )
     }
 }
 
@@ -156,6 +186,8 @@ pub enum Role {
     Constraints(u64),
     /// The name of a user, which versions refer to.
     User,
+    /// The serial number of the next numeric id.
+    NextId(u64),
     /// A write of a transaction that was not resolved.
     Intent,
     /// It describes the old partition only.
@@ -177,6 +209,7 @@ impl Role {
             Some(SESSION | OUTCOME) => Self::Session,
             Some(GUARD) => Self::Constraints(Defined::parse(value)?.guard.version),
             Some(USER) => Self::User,
+            Some(NEXT_ID) => Self::NextId(numeric_id::parse_next(value)?),
             Some(INTENT) => Self::Intent,
             Some(COUNTERS | LEVEL | HORIZON | HELD | RECORD) => Self::Local,
             _ => return Err(StoreError::Damaged("a row that cannot move to another partition")),

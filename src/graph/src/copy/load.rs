@@ -17,13 +17,13 @@ use crate::{
     Cid,
     changes::Activation,
     content,
-    digest::{row_sum, version_sum},
+    digest::{id_sum, row_sum, version_sum},
     guard::Defined,
     history::Sweep,
     layout, level,
     machine::Applying,
     overlay::Before,
-    rows::{self, Applied, VersionItem, When},
+    rows::{self, Applied, Creation, VersionItem, When},
     seal::Seal,
     session::Sessions,
     stored::{Builder, Stored, Sums},
@@ -123,6 +123,7 @@ impl Applying<'_> {
             Record::User(user, name) => {
                 self.overlay.replace(&rows::key(self.group, rows::USER, &[&user]), name.as_bytes())?;
             }
+            Record::NextId(serial) => self.raise_next_id(serial)?,
             Record::Session(copy) => {
                 return Ok(sessions.merge(&mut self.overlay, &copy, self.index)?.then_some(0));
             }
@@ -146,6 +147,7 @@ impl Applying<'_> {
             builder.last = Stored::edge_at(identity, entity.to_vec(), |key| self.overlay.peek(key))?;
         }
         if let Some(last) = &mut builder.last {
+            item.id = None;
             // An erased node gets its key back when it is created again.
             let key = item.origin.take().and_then(|origin| origin.key);
             if let Some(key) = key.filter(|_| last.head.is_truncated && last.head.key.is_none()) {
@@ -160,10 +162,13 @@ impl Applying<'_> {
         let taken = builder.take_version(
             entity,
             item.origin,
-            When { number: Some(timestamp), ..original },
+            Creation { when: When { number: Some(timestamp), ..original }, id: item.id },
             block,
             &mut self.overlay,
         );
-        Ok(taken.ok().and(builder.last()).map(|last| version_sum(last.version(), original)))
+        Ok(taken
+            .ok()
+            .and(builder.last())
+            .map(|last| version_sum(last.version(), original).wrapping_add(id_sum(entity, item.id))))
     }
 }

@@ -52,7 +52,7 @@ pub enum Pass {
     Pinned,
     /// The later versions, as far as the partition is closed.
     Changes,
-    /// The constraints, the users, and the sessions that were used after the pin.
+    /// The constraints, the users, the next numeric id, and the sessions that were used after the pin.
     Sessions,
     /// Nothing: the pin must still hold. With a seal it needs no pin.
     Probe,
@@ -186,7 +186,8 @@ impl Reader<'_> {
             Record::of_item(key, value, |index| cut::clock_before(self.view, self.group, index.0 + 1))?;
         let is_wanted = match (&record, pass) {
             (Some(Record::Version { timestamp, .. }), Pass::Snapshot(below)) => {
-                *timestamp < below || cut::outlives_cut(rows::table_of(key), &VersionItem::parse(value)?)
+                *timestamp < below
+                    || cut::outlives_cut(below, rows::table_of(key), &VersionItem::parse(value)?)
             }
             _ => content::split_key(key).is_none_or(|(_, index)| index < Index(pin.index)),
         };
@@ -230,7 +231,7 @@ impl Reader<'_> {
         let entity = change.entity(self.group, &mut |key| self.view.get(key))?;
         let ((when, block), mut item) =
             (entity.version_at(change.when.index, &mut |key| self.view.get(key))?, Vec::new());
-        rows::put_item(&mut item, when, Origin::of(&entity.head).as_ref(), &block);
+        rows::put_item(&mut item, when, entity.head.id, Origin::of(&entity.head).as_ref(), &block);
         let key = [&entity.key[KEY_PREFIX - 1..], &when.index.0.to_be_bytes()].concat();
         Ok(Record::Version { key, item, timestamp: when.number.unwrap_or_default() })
     }

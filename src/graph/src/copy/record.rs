@@ -16,6 +16,7 @@ use crate::{
     Cid, content,
     guard::{ConstraintSet, Defined},
     history::Horizon,
+    numeric_id,
     rows::{self, KEY_PREFIX, VersionItem},
 };
 
@@ -38,6 +39,8 @@ pub enum Record {
     Constraints(Vec<u8>),
     User([u8; 8], String),
     Session(SessionCopy),
+    /// The serial number of a source's next numeric id.
+    NextId(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +79,7 @@ impl Record {
                 let Horizon { oldest, unerased, fence, .. } = Horizon::parse(value)?;
                 Some(Self::Horizon { oldest, unerased, fence })
             }
+            Some(rows::NEXT_ID) => Some(Self::NextId(numeric_id::parse_next(value)?)),
             Some(rows::GUARD) => Some(Self::Constraints(value.to_vec())),
             Some(rows::USER) => {
                 let user = key[KEY_PREFIX..].try_into().ok().zip(String::from_utf8(value.to_vec()).ok());
@@ -89,7 +93,7 @@ impl Record {
     pub fn bytes(&self) -> usize {
         16 + match self {
             Self::Version { key, item, .. } => key.len() + item.len(),
-            Self::Horizon { .. } => 16,
+            Self::Horizon { .. } | Self::NextId(_) => 16,
             Self::Constraints(row) => row.len(),
             Self::User(_, name) => name.len(),
             Self::Session(copy) => {

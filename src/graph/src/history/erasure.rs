@@ -1,12 +1,14 @@
 //! Erasure. An entity's versions give way to one tombstone, which keeps its generation: otherwise the same content would begin
 //! generation 1 again, and regain old edges.
 
+use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
 use kotoba_storage::graph_store::StoreError;
 use kotoba_txn::Outcome;
 
 use crate::{
     Cid, Properties, VersionBlock,
+    block::is_initial_version,
     changes::ChangeRow,
     machine::Applying,
     stored::{Next, Rows as _, Stored},
@@ -31,6 +33,9 @@ impl Applying<'_> {
                 continue;
             }
             self.break_pins()?;
+            if keeps_current && self.level >= FeatureLevel::ASSIGNED_IDS {
+                self.remember_creation(&mut entity, dropped[0])?;
+            }
             self.truncate(&mut entity, &dropped, kept)?;
             // A version block without a predecessor is how the change feed knows an erasure.
             let (identity, kind, when) = (entity.identity, entity.head.kind(), entity.head.when());
@@ -44,6 +49,16 @@ impl Applying<'_> {
             self.horizon.unerased = self.clock.including();
         }
         Ok(Outcome::Done)
+    }
+
+    /// Keeps the timestamp of an entity's first version, so that a branch or a restore of an earlier time can leave the entity out.
+    fn remember_creation(&mut self, entity: &mut Stored, oldest: Index) -> Result<(), StoreError> {
+        let (when, block) = entity.version_at(oldest, &mut |key| self.overlay.peek(key))?;
+        if !entity.head.is_truncated || is_initial_version(&block) {
+            entity.head.created = when.number;
+            entity.write_head(&mut self.overlay, false);
+        }
+        Ok(())
     }
 
     fn append_tombstone(&mut self, entity: &mut Stored) -> Result<(), StoreError> {

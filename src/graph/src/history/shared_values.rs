@@ -55,7 +55,7 @@ pub(crate) fn last_user(row: &[u8]) -> Option<Index> {
 pub(crate) fn write(entity: &[u8], when: When, block: &[u8], shares: bool, rows: &mut impl Rows) {
     let (mut row, values) =
         (Vec::with_capacity(rows::HEAD_BYTES_MAX), if shares { large_values(block) } else { Vec::new() });
-    rows::put_item(&mut row, when, None, &[]);
+    rows::put_item(&mut row, when, None, None, &[]);
     let mut rest = 0;
     if !values.is_empty() {
         row[0] |= HAS_SHARED_VALUES;

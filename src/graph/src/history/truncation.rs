@@ -10,9 +10,10 @@ use super::shared_values;
 use crate::{
     Cid, Kind, NodeBlock,
     changes::ChangeRow,
-    digest::version_sum,
+    digest::{id_sum, version_sum},
     index,
     machine::Applying,
+    numeric_id,
     rows::{self, When},
     stored::{Rows as _, Stored},
 };
@@ -136,6 +137,7 @@ impl Applying<'_> {
     pub(super) fn remove_entity(&mut self, entity: &Stored) -> Result<(), StoreError> {
         let (group, identity, mut keys) = (self.group, entity.identity, entity.key_rows(self.group));
         keys.push(entity.key.clone());
+        keys.extend(entity.head.id.map(|id| numeric_id::row_key(group, id, identity).to_vec()));
         keys.extend(entity.head.version.map(|version| rows::version_key(group, version)));
         if let Some(target) = entity.head.target {
             let (_, label, _) = rows::parse_edge_key(&entity.key)?;
@@ -144,7 +146,9 @@ impl Applying<'_> {
             keys.push(rows::ended_key(group, identity));
         }
         keys.iter().for_each(|key| self.overlay.unset(key));
-        self.sums.content = self.sums.content.wrapping_sub(version_sum(entity.version(), entity.head.when()));
+        let sum = version_sum(entity.version(), entity.head.when())
+            .wrapping_add(id_sum(&entity.key, entity.head.id));
+        self.sums.content = self.sums.content.wrapping_sub(sum);
         Ok(())
     }
 }

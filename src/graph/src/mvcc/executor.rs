@@ -309,6 +309,7 @@ impl Executor<'_> {
             deleted: stored.head.deleted,
             edge,
             block,
+            id: stored.head.id,
         });
         Ok(())
     }

@@ -6,9 +6,10 @@ use kotoba_storage::graph_store::{KeyRange, Order, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Found, Identity, Until, executor::Executor};
+use super::{Found, Identity, Until, executor::Executor, reader::MvccReader};
 use crate::{
     Cid, Kind, NodeBlock,
+    block::is_initial_version,
     changes::{self, ChangeRow, ChangeScan},
     commit::{CommitId, Stamp},
     cursor::Cursor,
@@ -40,6 +41,9 @@ pub enum HistoryQuery {
     Incarnations(Vec<Identity>),
     /// The stored nodes with this key, deleted or not, in their current versions.
     Keyed(String),
+    /// For each node that was ever deleted, its last version up to and including a timestamp, without the block. There is no second page.
+    /// From feature level 11.
+    Generations(Vec<(Identity, Timestamp)>),
 }
 
 /// Which commit has written a version.
@@ -109,6 +113,7 @@ impl Executor<'_> {
             HistoryQuery::EndedEdges(ref nodes) => self.stored_edges(nodes),
             HistoryQuery::Incarnations(ref edges) => self.incarnations(edges),
             HistoryQuery::Keyed(ref key) => self.keyed(key),
+            HistoryQuery::Generations(ref nodes) => self.generations(nodes),
             HistoryQuery::Earliest => {
                 self.answer.resume = Some(self.earliest()?.0.to_le_bytes().to_vec());
                 Ok(())
@@ -148,7 +153,8 @@ impl Executor<'_> {
                 let before = change.predecessor.map(|index| entity.version_at(index, get)).transpose()?;
                 let (when, block) = entity.version_at(change.when.index, get)?;
                 let version = entity.rewound(when, block)?;
-                let is_truncated = before.is_none() && version.head.version.is_some();
+                let is_truncated =
+                    before.is_none() && version.head.version.is_some() && !is_initial_version(&version.block);
                 let before = before.map(|(_, block)| block.to_vec()).filter(|block| !super::ends_life(block));
                 self.add_version(&version, before, is_truncated)?;
             }
@@ -179,7 +185,10 @@ impl Executor<'_> {
             if !self.moment.sees(version.head.when()) || self.is_beyond_end(&key) {
                 return Ok(());
             }
-            self.add_version(&version, None, std::mem::take(&mut is_first) && entity.head.is_truncated)?;
+            let is_truncated = std::mem::take(&mut is_first)
+                && entity.head.is_truncated
+                && !is_initial_version(&version.block);
+            self.add_version(&version, None, is_truncated)?;
             if version.head.index == entity.head.index || self.ends_page_at(key) {
                 return Ok(());
             }
@@ -236,6 +245,19 @@ impl Executor<'_> {
             lineage::incarnations(view, group, &edge)?
                 .iter()
                 .try_for_each(|edge| self.push(of, edge, Vec::new()))?;
+        }
+        Ok(())
+    }
+
+    fn generations(&mut self, nodes: &[(Identity, Timestamp)]) -> Result<(), StoreError> {
+        for (of, &(node, at)) in (0..).zip(nodes) {
+            let node = Cid::from_digest(node);
+            if self.view.get(&rows::cid_key(self.group, rows::ENDED, node))?.is_some()
+                && let Some(version) =
+                    MvccReader::new(self.view, self.group, Timestamp(at.0.saturating_add(1)))?.node(node)?
+            {
+                self.push(of, &version, Vec::new())?;
+            }
         }
         Ok(())
     }

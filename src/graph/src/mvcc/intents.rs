@@ -96,7 +96,7 @@ impl Executor<'_> {
             ReadOp::Edges(_) => !is_node && asked.0.contains(identity),
             ReadOp::NumericIds(query) => {
                 is_node == (query.kind() == Kind::Node)
-                    && (asked.0.contains(identity) || query.seeks(identity, &intent.block))
+                    && (asked.0.contains(identity) || query.seeks(identity, intent))
             }
             ReadOp::NodesLike(filters) => {
                 let becomes = intent.then.as_ref().unwrap_or(&intent.block);

@@ -176,6 +176,9 @@ pub struct Found {
     /// The block of the version.
     #[serde(with = "serde_bytes")]
     pub block: Vec<u8>,
+    /// The entity's [stored numeric id](crate::numeric_id). See [`ReadResponse::append_ids`] for its encoding.
+    #[serde(skip)]
+    pub id: Option<i64>,
 }
 
 /// An edge's label and endpoints.
@@ -192,6 +195,29 @@ pub struct Edge {
 }
 
 impl ReadResponse {
+    /// Appends the entities' ids, if there are any, behind the encoded response. A member below feature level 11 expects none.
+    #[must_use]
+    pub fn append_ids(&self, encoded: Vec<u8>) -> Vec<u8> {
+        if self.found.iter().all(|found| found.id.is_none()) {
+            return encoded;
+        }
+        let append = |out, found: &Found| postcard::to_extend(&found.id, out);
+        self.found.iter().try_fold(encoded, append).expect("plain data always encodes")
+    }
+
+    /// Takes the bytes behind the encoded response.
+    ///
+    /// # Errors
+    /// If they have not one id for each entity.
+    pub fn with_ids(mut self, mut rest: &[u8]) -> postcard::Result<Self> {
+        if !rest.is_empty() {
+            for found in &mut self.found {
+                (found.id, rest) = postcard::take_from_bytes(rest)?;
+            }
+        }
+        Ok(self)
+    }
+
     /// A 16-byte hash that is the same for equal results.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {

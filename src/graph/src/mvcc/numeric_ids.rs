@@ -6,12 +6,12 @@ use kotoba_storage::graph_store::StoreError;
 use serde::{Deserialize, Serialize};
 
 use super::{Found, Identity, executor::Executor};
-use crate::{Cid, Kind, numeric_id, stored::Stored};
+use crate::{Cid, Kind, numeric_id, stored::Stored, transaction::Intent};
 
 /// A read of numeric ids. No response has a second page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdQuery {
-    /// The allocated ids of these nodes, whichever version is visible: see [`Found::allocated_id`].
+    /// The stored or allocated ids of these nodes, whichever version is visible: see [`Found::allocated_id`].
     OfNodes(Vec<Identity>),
     /// The same for edges.
     OfEdges(Vec<Identity>),
@@ -41,10 +41,15 @@ impl IdQuery {
         }
     }
 
-    /// Whether it seeks the id of an entity with this first block.
-    pub(super) fn seeks(&self, identity: &Identity, block: &[u8]) -> bool {
+    /// Whether it seeks the id of an entity that an intent creates.
+    pub(super) fn seeks(&self, identity: &Identity, intent: &Intent) -> bool {
         let (Self::Nodes(ids) | Self::Edges(ids)) = self else { return false };
-        ids.contains(&numeric_id::in_block(block).unwrap_or_else(|| numeric_id::derived(identity)))
+        ids.contains(
+            &intent
+                .id
+                .or_else(|| numeric_id::in_block(&intent.block))
+                .unwrap_or_else(|| numeric_id::derived(identity)),
+        )
     }
 }
 
@@ -56,7 +61,7 @@ impl Found {
     }
 
     fn without_version(of: u32, identity: Identity, block: Vec<u8>) -> Self {
-        Self { of, identity, version: identity, generation: 0, deleted: false, edge: None, block }
+        Self { of, identity, version: identity, generation: 0, deleted: false, edge: None, block, id: None }
     }
 }
 

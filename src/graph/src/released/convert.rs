@@ -74,7 +74,7 @@ pub(crate) fn convert(
         let later = head.map_or(Ok(Vec::new()), |head| versions(old, from, identity, head.version))?;
         for (index, block) in std::iter::once((index, block)).chain(later.into_iter().rev()) {
             let more = block.len();
-            builder.take(&entity, When::at(index), block, &mut batch)?;
+            builder.take(&entity, When::at(index).into(), block, &mut batch)?;
             written(&mut batch, &mut bytes, more)?;
         }
         if builder.last().and_then(|entity| Head::of(&entity.head)) != head {

@@ -9,12 +9,13 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Entry, Intent, RowKey, Seen, Write, attempt_part, damaged, exactly, staging};
 use crate::{
-    Block, Cid, Generation, Kind,
+    Block, Cid, Generation, Kind, NodeBlock, VersionBlock,
     commit::Stamp,
     cursor::Row,
     machine::Applying,
+    numeric_id,
     overlay::Before,
-    rows::{self, CLOCK, HELD, INTENT, KEY_PREFIX, RECORD, When},
+    rows::{self, CLOCK, Creation, FarEnd, HELD, INTENT, KEY_PREFIX, Origin, RECORD, When},
     stored::{Next, Stored},
 };
 
@@ -74,8 +75,25 @@ impl Applying<'_> {
         Stored::edge_at(identity, place.row(self.group), |key| self.overlay.get(key))
     }
 
-    fn write_version(&mut self, write: Write, at: Timestamp, stamp: Option<Stamp>) -> Result<(), StoreError> {
+    /// Assigns an id if a single write creates the entity. Its key may have come from another database, so an id in that does not count.
+    fn id_for(&mut self, write: &Write) -> Result<Option<i64>, StoreError> {
+        let is_new = || matches!(Block::outline(&write.block), Ok(Block::Node(_) | Block::Edge(_)));
+        if self.author.is_batch && is_new() { self.assign_id() } else { Ok(None) }
+    }
+
+    fn write_version(
+        &mut self,
+        write: Write,
+        at: Timestamp,
+        stamp: Option<Stamp>,
+        id: Option<i64>,
+    ) -> Result<(), StoreError> {
         let when = When { stamp, ..self.when(at) };
+        if let Some(Ok(Block::Version(version))) = write.then.as_deref().map(Block::outline)
+            && version.previous == VersionBlock::NO_PREVIOUS
+        {
+            return self.write_initial_version(write, &version, when);
+        }
         // An entity has one version per log index, so a first version that is followed at once takes the index before.
         let first = match write.then {
             Some(_) => When { index: Index(self.index.0 - 1), number: Some(at), stamp },
@@ -100,8 +118,14 @@ impl Applying<'_> {
             }
             (Ok(Block::Node(_)), None) => {
                 self.log_change(version, Kind::Node, first, None);
-                let node =
-                    Stored::begin_node(group, version, block, first, &mut self.overlay, &mut self.sums);
+                let node = Stored::begin_node(
+                    group,
+                    version,
+                    block,
+                    Creation { when: first, id },
+                    &mut self.overlay,
+                    &mut self.sums,
+                );
                 self.follow(node, write.then, when)
             }
             (Ok(Block::Edge(edge)), None) => {
@@ -110,7 +134,7 @@ impl Applying<'_> {
                     group,
                     (version, block),
                     &edge,
-                    first,
+                    Creation { when: first, id },
                     self.activation,
                     &mut self.overlay,
                     &mut self.sums,
@@ -121,7 +145,31 @@ impl Applying<'_> {
         }
     }
 
-    /// Writes the second version of an entity that one transaction has both created and changed.
+    fn write_initial_version(
+        &mut self,
+        write: Write,
+        version: &VersionBlock,
+        when: When,
+    ) -> Result<(), StoreError> {
+        if self.current(&write.place)?.is_some() {
+            return Err(StoreError::Damaged("a row that changed while it was locked"));
+        }
+        let Write { place, block, then } = write;
+        let target = match Block::outline(&block) {
+            Ok(Block::Edge(edge)) => Some(FarEnd::of(&edge)),
+            _ => None,
+        };
+        let key = damaged(NodeBlock::key_of(&block).ok().flatten())?;
+        let creation = Creation { when, id: numeric_id::in_key(key) };
+        let place = (place.row(self.group), Origin { target, key: Some(key.to_owned()), created: None });
+        let version = (version, damaged(then)?.into());
+        let entity =
+            Stored::begin_truncated(self.group, place, version, creation, &mut self.overlay, &mut self.sums)?;
+        self.log_change(entity.identity, entity.head.kind(), when, None);
+        Ok(())
+    }
+
+    /// Below feature level 11: writes the second version of an entity that one transaction has both created and changed.
     fn follow(&mut self, mut entity: Stored, then: Option<Vec<u8>>, when: When) -> Result<(), StoreError> {
         let Some(then) = then else { return Ok(()) };
         let (block, generation) = (Bytes::from(then), Generation::FIRST);
@@ -194,11 +242,12 @@ impl txn::Rows for Applying<'_> {
 
     fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {
         let stamp = self.write_stamp(&write.block, false);
-        self.write_version(write, at, stamp)
+        let id = self.id_for(&write)?;
+        self.write_version(write, at, stamp, id)
     }
 
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
-        let (size, Write { place, block, then }) = (write.size(), write);
+        let (size, id, Write { place, block, then }) = (write.size(), self.id_for(&write)?, write);
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         let clock = self.clock.0.to_le_bytes();
         let clock: &[u8] = if self.activation.is_some() { &clock } else { &[] };
@@ -206,10 +255,13 @@ impl txn::Rows for Applying<'_> {
             self.resolved.remove(&holder.attempt);
         }
         let stamp = self.write_stamp(&block, true);
-        let intent = Intent { holder, since: self.index.0, block, then, stamp };
+        let intent = Intent { holder, since: self.index.0, block, then, stamp, id };
         let room = Vec::with_capacity(size);
         let mut intent = postcard::to_extend(&intent, room).expect("plain data always encodes");
         stamp.inspect(|stamp| stamp.put(&mut intent));
+        if let Some(id) = id {
+            intent = postcard::to_extend(&id, intent).expect("plain data always encodes");
+        }
         let key = rows::key(self.group, INTENT, &[&place.0]);
         if self.held.len() < bound!(COPIED_LOCKS_MAX, 2) || self.held.contains_key(&held) {
             self.held.insert(held.clone(), Bytes::copy_from_slice(clock));
@@ -252,7 +304,7 @@ impl txn::Rows for Applying<'_> {
                 let place = RowKey(key[prefix.len()..].to_vec());
                 let intent_key = rows::key(self.group, INTENT, &[&place.0]);
                 let intent = damaged(self.overlay.get(&intent_key)?)?;
-                let Intent { block, then, stamp, .. } = Intent::parse(&intent)?;
+                let Intent { block, then, stamp, id, .. } = Intent::parse(&intent)?;
                 let write = Write { place, block, then };
                 if bytes > 0 && bytes + write.size() > page_bytes {
                     self.resolved.insert(attempt, key);
@@ -265,7 +317,7 @@ impl txn::Rows for Applying<'_> {
                 self.intents.remove(&xxh3_64(&intent_key));
                 *self.locked -= 1;
                 if let Some(at) = decision {
-                    self.write_version(write, at, stamp)?;
+                    self.write_version(write, at, stamp, id)?;
                 }
             }
             let Some(last) = last else { break };

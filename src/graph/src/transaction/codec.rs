@@ -1,6 +1,6 @@
 //! The encoding of transactions' log entries and outcomes, and the checks of an entry that need no state.
 
-use std::{cell::LazyCell, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
@@ -13,6 +13,7 @@ use crate::{
     Block, Cid, Generation, VersionBlock,
     command::{self, Fingerprint, KIND_ADVANCE, KIND_TRANSACTION, RequestId},
     machine::ENTITY_BYTES_MAX,
+    numeric_id,
     outcome::GraphError,
     session::Request,
     stored::decode_storable,
@@ -101,23 +102,29 @@ pub(crate) fn fingerprint(body: &[u8]) -> Fingerprint {
 
 /// Whether a write's blocks can belong to the entity of its row.
 fn is_of(Write { place, block, then }: &Write) -> bool {
-    let cid = LazyCell::new(|| Cid::of(block));
-    let (decoded, is_first) = match decode_storable(block) {
-        Ok(Block::Node(_)) => (*place == RowKey::node(*cid), true),
-        Ok(Block::Edge(edge)) => (*place == RowKey::edge(edge.source, &edge.label, *cid), true),
-        Ok(Block::Version(version)) => (is_version_of(place, &version), false),
-        Err(_) => (false, false),
-    };
-    let follows = |then: &Vec<u8>| match decode_storable(then) {
-        Ok(Block::Version(version)) => {
-            is_first
-                && (version.previous, version.generation, version.deleted) == (*cid, Generation::FIRST, false)
-                && is_version_of(place, &version)
-        }
-        _ => false,
-    };
     let is_small = |block: &Vec<u8>| block.len() <= ENTITY_BYTES_MAX;
-    decoded && is_small(block) && then.as_ref().is_none_or(|then| is_small(then) && follows(then))
+    let (Ok(decoded), Ok(next)) = (decode_storable(block), then.as_deref().map(decode_storable).transpose())
+    else {
+        return false;
+    };
+    let identity = match (&decoded, &next) {
+        (Block::Version(version), None) => return is_small(block) && is_version_of(place, version),
+        (_, None) => Some(Cid::of(block)),
+        (_, Some(Block::Version(next))) if next.generation == Generation::FIRST && !next.deleted => {
+            let follows = match next.previous {
+                VersionBlock::NO_PREVIOUS => numeric_id::in_block(block).is_some(),
+                previous => previous == next.identity && previous == Cid::of(block),
+            };
+            follows.then_some(next.identity)
+        }
+        _ => None,
+    };
+    let own_place = identity.and_then(|identity| match decoded {
+        Block::Node(_) => Some(RowKey::node(identity)),
+        Block::Edge(edge) => Some(RowKey::edge(edge.source, &edge.label, identity)),
+        Block::Version(_) => None,
+    });
+    own_place.as_ref() == Some(place) && is_small(block) && then.as_ref().is_none_or(is_small)
 }
 
 fn is_version_of(place: &RowKey, version: &VersionBlock) -> bool {

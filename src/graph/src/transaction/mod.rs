@@ -94,6 +94,9 @@ pub struct Write {
     pub block: Vec<u8>,
     /// After a first block: the version that the same transaction has made of it. The first block's CID names the entity from its
     /// creation on, whatever else happens to it until the commit.
+    ///
+    /// From feature level 11 this is an [initial version](crate::VersionBlock::previous), and the only one that is stored. `block` then
+    /// has no content: it only gives the key, and an edge's type and endpoints.
     #[serde(with = "serde_bytes")]
     pub then: Option<Vec<u8>>,
 }
@@ -147,12 +150,16 @@ pub(super) struct Intent {
     /// From feature level 10 it follows the other fields.
     #[serde(skip)]
     stamp: Option<Stamp>,
+    /// The id that the partition has assigned to a new entity. It follows the stamp.
+    #[serde(skip)]
+    pub(super) id: Option<i64>,
 }
 
 impl Intent {
     pub(super) fn parse(row: &[u8]) -> Result<Self, StoreError> {
         let (intent, rest) = postcard::take_from_bytes(row).map_err(|_| StoreError::Damaged("an intent"))?;
-        Ok(Self { stamp: Stamp::split(rest).map(|(stamp, _)| stamp), ..intent })
+        let (stamp, rest) = Stamp::split(rest).unzip();
+        Ok(Self { stamp, id: rest.and_then(|rest| postcard::from_bytes(rest).ok()), ..intent })
     }
 
     fn may_change_life(&self) -> bool {

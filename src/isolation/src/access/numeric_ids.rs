@@ -12,19 +12,36 @@ use kotoba_graph::{
     mvcc::{Found, IdQuery, Identity, ReadOp, ReadResponse},
     numeric_id,
 };
-use kotoba_query::{EntityKind, EntityRef, NodeFilter, Read, Value, derived_id};
+use kotoba_query::{
+    EntityKind, EntityRef, IdIndex, IdMatch, IndexKey, NodeFilter, NodeId, Read, RelationshipId, Value,
+    derived_id,
+};
 
 use crate::{
     Environment, Transaction,
+    memory::Reservation,
+    projection::ProjectionSnapshot,
     reader::{Blocks, NAMED_MAX, PartitionRead, View},
 };
 
 /// Ids that a transaction remembers. Larger reads amortize a lookup of their own.
 const RECENT_IDS_MAX: usize = 256;
 
-/// The ids in the first blocks that a transaction has read last. They spare a small result a round trip.
+/// The ids of the entities that a transaction has read last. They spare a small result a round trip.
 #[derive(Debug, Default)]
 pub(crate) struct RecentIds(HashMap<Identity, i64>);
+
+/// The entries of an index that are sorted in the time of one seek in the store.
+const ENTRIES_PER_SEEK: usize = 256;
+
+/// A writer's own index of the nodes or the relationships in its projection.
+#[derive(Debug, Default)]
+pub(crate) struct OwnIdIndex {
+    /// The seeks since it was last built.
+    seeks: usize,
+    /// With the version of its projection, and its memory.
+    index: Option<(u64, IdIndex, Reservation)>,
+}
 
 impl Transaction {
     /// Whether the transaction began at the feature level that allocates ids, and seeks them.
@@ -42,8 +59,13 @@ impl Transaction {
         if ids.len() > RECENT_IDS_MAX {
             ids.clear();
         }
-        let first = found().filter(|found| found.version == found.identity && !found.block.is_empty());
-        ids.extend(first.map(|found| (found.identity, id_in(&found.identity, &found.block))));
+        let in_first_block = |found: &Found| {
+            (found.version == found.identity && !found.block.is_empty())
+                .then(|| id_in(&found.identity, &found.block))
+        };
+        ids.extend(
+            found().filter_map(|found| Some((found.identity, found.id.or_else(|| in_first_block(found))?))),
+        );
     }
 
     pub(crate) async fn ids_of(&mut self, entities: &[EntityRef]) -> Result<Vec<i64>, ClusterError> {
@@ -83,6 +105,10 @@ impl Transaction {
     ) -> Result<Vec<Vec<Value>>, ClusterError> {
         let (mut entities, mut memory) = (vec![Vec::new(); ids.len()], self.page_memory());
         for (ids, entities) in ids.chunks(bound!(NAMED_MAX)).zip(entities.chunks_mut(bound!(NAMED_MAX))) {
+            if let Some(projected) = self.projected_with_ids(kind, ids).await? {
+                projected.into_iter().for_each(|(of, entity)| entities[of].push(entity));
+                continue;
+            }
             let stored = self.stored_with_ids(kind, ids).await?;
             memory.add_found(&stored)?;
             for found in &stored {
@@ -107,6 +133,59 @@ impl Transaction {
             });
         }
         Ok(entities)
+    }
+
+    /// Seeks in a writer's projection. Each result has the position of its id. `None`: the store has to be asked.
+    async fn projected_with_ids(
+        &mut self,
+        kind: EntityKind,
+        ids: &[i64],
+    ) -> Result<Option<Vec<(usize, Value)>>, ClusterError> {
+        let Some(snapshot) = self.projection_for(ids.len()).await else { return Ok(None) };
+        let Some(found) = self.seek_ids_in(&snapshot, kind, ids) else { return Ok(None) };
+        let (positions, named): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        let entities = match kind {
+            EntityKind::Node => {
+                let nodes =
+                    self.nodes_named(&Vec::from_iter(named.iter().map(|(_, node)| NodeId(*node)))).await?;
+                Vec::from_iter(nodes.into_iter().map(|node| node.map(Value::Node)))
+            }
+            EntityKind::Relationship => {
+                let named =
+                    Vec::from_iter(named.into_iter().map(|(source, edge)| (source, RelationshipId(edge))));
+                Vec::from_iter(
+                    self.edges_named(&named).await?.into_iter().map(|edge| edge.map(Value::Relationship)),
+                )
+            }
+        };
+        Ok(Some(positions.into_iter().zip(entities).filter_map(|(of, entity)| Some((of, entity?))).collect()))
+    }
+
+    /// A transaction keeps its projection, so it never sees an index that it has asked for. It builds its own once that is cheaper than
+    /// its seeks in the store have been.
+    fn seek_ids_in(
+        &mut self,
+        snapshot: &ProjectionSnapshot,
+        kind: EntityKind,
+        ids: &[i64],
+    ) -> Option<Vec<(usize, IdMatch)>> {
+        let projection = &snapshot.projection;
+        if let Some(found) = projection.seek_ids(kind, ids, None) {
+            return Some(found);
+        }
+        let mut memory = self.page_memory();
+        let own = &mut self.id_indexes[usize::from(kind == EntityKind::Relationship)];
+        own.index.take_if(|(version, ..)| *version != snapshot.version);
+        own.seeks += ids.len();
+        if own.index.is_none() {
+            self.environment.want_indexes(&[IndexKey::of_numeric_ids(kind)]);
+            let entries = IdIndex::entries(projection, kind);
+            if own.seeks * ENTRIES_PER_SEEK < entries || memory.add(entries * IdIndex::ENTRY_BYTES).is_err() {
+                return None;
+            }
+            (own.index, own.seeks) = (Some((snapshot.version, IdIndex::build(projection, kind), memory)), 0);
+        }
+        projection.seek_ids(kind, ids, own.index.as_ref().map(|(_, index, _)| index))
     }
 
     /// Seeks in all partitions, and records what it finds as reads by identity.

@@ -6,12 +6,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_base::limits::{ENTITY_BYTES_MAX, LABEL_BYTES_MAX};
+use kotoba_base::{
+    level::FeatureLevel,
+    limits::{ENTITY_BYTES_MAX, LABEL_BYTES_MAX},
+};
 use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     Cid, EdgeBlock, Generation, Marks, NodeBlock, VersionBlock,
     mvcc::Identity,
+    numeric_id,
     transaction::{RowKey, Write},
 };
 use kotoba_query::{Map, Node, NodeId, Relationship, RelationshipId};
@@ -222,9 +226,14 @@ impl Transaction {
                 write(first.to_vec(), None)
             }
             (Some(first), now) => {
+                // The first block has a state that was never committed, so from feature level 11 it stays on the coordinator.
+                let (first, previous) = match self.options.level >= FeatureLevel::ASSIGNED_IDS {
+                    true => (without_content(first)?, VersionBlock::NO_PREVIOUS),
+                    false => (first.to_vec(), identity),
+                };
                 let base =
-                    Base { version: *identity.digest(), generation: Generation::FIRST.0, deleted: false };
-                write(first.to_vec(), Some(version(base, now)?))
+                    Base { version: *previous.digest(), generation: Generation::FIRST.0, deleted: false };
+                write(first, Some(version(base, now)?))
             }
             (None, now) => {
                 let base = self.write_set.base(identity.digest()).ok_or_else(conflict)?;
@@ -238,6 +247,14 @@ impl Transaction {
             }
         }
     }
+}
+
+/// What an initial version needs of a first block: a key with its id, and an edge's type and endpoints.
+fn without_content(first: &[u8]) -> Result<Vec<u8>, ClusterError> {
+    let block = numeric_id::without_content(first);
+    block
+        .map(Vec::from)
+        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "a new entity has no generated key"))
 }
 
 fn encoded(block: Result<Bytes, kotoba_graph::ValueError>) -> Result<Bytes, ClusterError> {

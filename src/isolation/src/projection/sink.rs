@@ -24,7 +24,10 @@ pub struct ProjectionSink {
 
 impl ProjectionSink {
     fn take_id(&mut self, entity: &Found) -> Option<i64> {
-        numeric_id::in_block(&entity.block).or_else(|| self.allocated_ids.remove(&entity.identity))
+        entity
+            .id
+            .or_else(|| numeric_id::in_block(&entity.block))
+            .or_else(|| self.allocated_ids.remove(&entity.identity))
     }
 
     fn change<T>(&mut self, entity: Result<T, ClusterError>, change: impl FnOnce(&mut ProjectionEditor, &T)) {

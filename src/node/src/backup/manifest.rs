@@ -20,6 +20,8 @@ const FORMAT_LEVELS: u32 = 2;
 const FORMAT_NUMBERED: u32 = 3;
 /// Of one that names commits or has settings.
 const FORMAT_COMMITS: u32 = 4;
+/// Of one with stored numeric ids.
+const FORMAT_IDS: u32 = 5;
 const FORMAT: u32 = 1;
 
 /// What `backup.json` says.
@@ -72,7 +74,8 @@ impl Manifest {
         let format = match partitions.iter().map(|saved| saved.level).max().unwrap_or_default() {
             FeatureLevel::FIRST => FORMAT,
             level if level < FeatureLevel::COMMIT_IDS => FORMAT_LEVELS,
-            _ => FORMAT_COMMITS,
+            level if level < FeatureLevel::ASSIGNED_IDS => FORMAT_COMMITS,
+            _ => FORMAT_IDS,
         };
         Self { format, cluster_id, replication_factor, number: None, registers: None, partitions }
     }
@@ -146,10 +149,10 @@ impl Manifest {
         let path = dir.join(MANIFEST);
         let bytes = fs::read(&path).map_err(|error| unusable(&path, &error))?;
         let manifest: Self = serde_json::from_slice(&bytes).map_err(|error| unusable(&path, &error))?;
-        if (FORMAT..=FORMAT_COMMITS).contains(&manifest.format) {
+        if (FORMAT..=FORMAT_IDS).contains(&manifest.format) {
             return Ok(manifest);
         }
-        let what = format!("it has format {}, this program reads up to {FORMAT_COMMITS}", manifest.format);
+        let what = format!("it has format {}, this program reads up to {FORMAT_IDS}", manifest.format);
         Err(unusable(&path, &what))
     }
 }

@@ -154,6 +154,10 @@ impl Rewrite<'_> {
                     Ok(())
                 }
                 (Role::User, _) => Ok(_ = users.insert([&[0; 4], &key[4..]].concat(), value.to_vec())),
+                (Role::NextId(serial), _) => {
+                    self.writer.raise_next_id(serial);
+                    Ok(())
+                }
                 (Role::Intent, _) => {
                     has_intents = true;
                     Ok(())

@@ -294,7 +294,7 @@ fn backup_of_block(identity: Cid, block: &[u8], index: Index) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let shape = Shape { partitions: 1, position: first_state::GENESIS, level: FeatureLevel::RELEASE_0_2 };
     let mut writer = BackupWriter::new(dir.path(), shape);
-    writer.add(&Item::node(shape.group_of(identity), identity, block, index)).unwrap();
+    writer.add(&Item::node(shape.group_of(identity), identity, block, index, None)).unwrap();
     Manifest::new("made".into(), 1, writer.finish(&|| ()).unwrap().partitions).write(dir.path()).unwrap();
     dir
 }

@@ -13,7 +13,7 @@ use kotoba_consensus::{
 use kotoba_graph::{
     Cid,
     bulk::{Item, SnapshotWriter},
-    group_prefix,
+    group_prefix, numeric_id,
 };
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::fs::File;
@@ -47,6 +47,8 @@ pub struct BackupWriter {
     dir: PathBuf,
     shape: Shape,
     items: Sorter,
+    /// The serial number of the next numeric id, in all partitions.
+    next_id: u64,
 }
 
 /// What a [`BackupWriter`] has made durable.
@@ -59,7 +61,18 @@ pub struct Written {
 
 impl BackupWriter {
     pub fn new(dir: &Path, shape: Shape) -> Self {
-        Self { dir: dir.into(), shape, items: Sorter::new(dir, SORT_LIMITS) }
+        Self { dir: dir.into(), shape, items: Sorter::new(dir, SORT_LIMITS), next_id: 0 }
+    }
+
+    /// The numeric id for a new entity in a partition.
+    pub fn assign_id(&mut self, group: GroupId) -> Option<i64> {
+        self.next_id += 1;
+        numeric_id::assigned(group, self.next_id - 1)
+    }
+
+    /// Keeps all partitions from assigning the serial numbers below this one.
+    pub fn raise_next_id(&mut self, serial: u64) {
+        self.next_id = self.next_id.max(serial);
     }
 
     /// # Errors
@@ -74,8 +87,12 @@ impl BackupWriter {
     /// # Errors
     /// If a file cannot be written.
     pub fn finish(mut self, progress: &dyn Fn()) -> Result<Written, ClusterError> {
-        let shape = self.shape;
+        let (mut shape, next_id) = (self.shape, self.next_id);
         shape.groups().try_for_each(|group| self.add(&Item::level(group, shape.level)))?;
+        if next_id > 0 {
+            shape.groups().try_for_each(|group| self.add(&Item::next_id(group, next_id)))?;
+            shape.level = FeatureLevel::ASSIGNED_IDS;
+        }
         let mut items = self.items.finish().map_err(|error| unwritable(&self.dir, &error))?;
         let mut written = Written { partitions: Vec::new(), duplicates: 0 };
         for partition in (0..shape.partitions).map(PartitionId) {

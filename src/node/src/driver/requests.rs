@@ -84,6 +84,12 @@ impl<V: Send + 'static> Driver<V> {
         changes: WriteScope,
         responder: Responder,
     ) {
+        // A write must not overtake the level entry, or its entity would get no id.
+        if !group.is_control()
+            && self.groups.get(&group).is_some_and(|state| state.level < self.shared.level())
+        {
+            self.raise_partitions(&[group]);
+        }
         let Some(state) = self.groups.get(&group) else {
             return responder.answer(Err(RequestError::NotHere));
         };

@@ -200,7 +200,10 @@ impl Router {
     ) -> Result<Vec<u64>, ClusterError> {
         if self.routing.keeps_up(partition.group()) {
             self.fresh(partition, ReadMode::Index, ReadScope::Lives(&cids)).await?;
-            return self.reads.generations(partition, &cids);
+            return self
+                .reads
+                .generations(partition, &cids)
+                .and_then(|found| self.learn_clock(partition).map(|()| found));
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
         Ok(self.lookup(partition, &cids, Vec::new(), options).await?.generations)
@@ -215,10 +218,18 @@ impl Router {
         let (cids, numbers): (Vec<_>, _) = targets.iter().copied().unzip();
         if self.routing.keeps_up(partition.group()) {
             self.fresh(partition, ReadMode::Index, ReadScope::Lives(&cids)).await?;
-            return self.reads.target_lives(partition, &targets);
+            return self
+                .reads
+                .target_lives(partition, &targets)
+                .and_then(|found| self.learn_clock(partition).map(|()| found));
         }
         let options = ReadOptions { partition: Some(partition.0), forwarded: true, ..ReadOptions::default() };
         Ok(self.lookup(partition, &cids, numbers, options).await?.generations)
+    }
+
+    /// Makes this node's next writes follow what a local replica has applied, so that no edge gets a lower timestamp than its target.
+    fn learn_clock(&self, partition: PartitionId) -> Result<(), ClusterError> {
+        self.reads.clock(partition).map(|clock| self.handle.database.learn_timestamp(clock))
     }
 
     /// Asks another node for the generations of living nodes: as many as were asked for.
@@ -243,6 +254,7 @@ impl Router {
                 }
             })
             .await?;
+        self.handle.database.learn_timestamp(kotoba_txn::Timestamp(found.clock));
         if found.generations.len() == wanted {
             return Ok(found);
         }

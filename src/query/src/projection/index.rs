@@ -140,7 +140,8 @@ impl Entry {
 }
 
 impl IndexKey {
-    pub(crate) fn of_numeric_ids(kind: EntityKind) -> Self {
+    #[doc(hidden)]
+    pub fn of_numeric_ids(kind: EntityKind) -> Self {
         Self { kind, tag: None, properties: Vec::new() }
     }
 

@@ -267,7 +267,8 @@ impl Services {
             let targets: Vec<_> = cids.into_iter().zip(request.numbers).collect();
             generations = serving.router.reads.target_lives(partition, &targets)?;
         }
-        Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire() })
+        let clock = serving.router.reads.clock(partition)?.0;
+        Ok(v1::LookupResponse { generations, staleness: wanted.staleness_to_wire(), clock })
     }
 
     /// What a request says about how it is to be read.

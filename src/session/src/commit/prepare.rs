@@ -112,7 +112,7 @@ impl Transaction {
                 return Err(ClusterError::new(ErrorCode::TooLarge, what));
             }
         }
-        let is_batch = header.operations.len() > 1;
+        let is_batch = !header.operations.is_empty();
         let plan = self.core.plan(writes, header).await?;
         let mut committer = Committer::default();
         if self.manager.router.has_commit_ids() {

@@ -230,7 +230,7 @@ impl TransactionManager {
         }
         let mut feed = self.open_feed(&self.internal_activity(), FeedPosition::at(since), now).await;
         loop {
-            let events = feed.next_page().await?;
+            let events = feed.next_versions().await?;
             let erased = events.iter().filter(|event| event.change.is_truncated && event.entity.deleted);
             let erased = Vec::from_iter(erased.map(|event| event.entity.identity));
             if erased.len() < events.len() || !erased.is_empty() && branch.holds_any(&erased).await? {

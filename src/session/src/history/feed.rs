@@ -110,8 +110,22 @@ impl FeedReader {
         memory.add(bytes).map(|()| memory).map_err(cluster_error)
     }
 
-    /// The next events. After an empty page the position is the feed's end.
+    /// The next events for a consumer. After an empty page the position is the feed's end.
     pub fn next_page(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
+        Box::pin(async move {
+            loop {
+                let versions = self.next_versions().await?;
+                let is_end = versions.is_empty();
+                let events = self.reader.retain_live_edges(versions).await?;
+                if is_end || !events.is_empty() {
+                    return Ok(events);
+                }
+            }
+        })
+    }
+
+    /// The same with all stored versions, also those of edges that no snapshot has.
+    pub(crate) fn next_versions(&mut self) -> BoxFuture<'_, Result<Vec<ChangeEvent>, ClusterError>> {
         Box::pin(async move {
             if !self.position.holds_in(self.reader.manager.layout().id) {
                 return Err(super::refusal(format!(

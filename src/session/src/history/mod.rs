@@ -17,6 +17,7 @@
 mod derived;
 pub(super) mod erasure;
 pub mod feed;
+mod live_edges;
 mod net_changes;
 pub mod point_in_time;
 mod procedures;

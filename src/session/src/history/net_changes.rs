@@ -180,7 +180,7 @@ impl Transaction {
     ) -> Result<(), ClusterError> {
         let mut feed = self.manager.open_feed(&self.activity, FeedPosition::at(range.start), range.end).await;
         loop {
-            let events = feed.next_page().await?;
+            let events = feed.next_versions().await?;
             if events.is_empty() {
                 return Ok(());
             }

@@ -197,6 +197,7 @@ impl<'t> Revert<'t> {
                 deleted: false,
                 edge: Some(ends.clone()),
                 block: Vec::new(),
+                id: None,
             });
             let incarnations = self.reader.incarnations(named.collect()).await?;
             for ((id, change, (ends, source_generation)), members) in edges.iter().zip(incarnations) {

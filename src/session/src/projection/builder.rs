@@ -487,7 +487,9 @@ async fn read(
             && known.is_some_and(|known| known.find_node(NodeId(found.identity)).is_some())
     };
     let found = responses.iter().flat_map(|response| &response.found);
-    let later = found.filter(|found| !found.deleted && found.version != found.identity && !is_known(found));
+    let later = found.filter(|found| {
+        !found.deleted && found.version != found.identity && found.id.is_none() && !is_known(found)
+    });
     let later = later.map(|found| (found.identity, found.edge.as_ref().map(|edge| edge.source))).collect();
     let allocated_ids = allocated_ids(
         manager,

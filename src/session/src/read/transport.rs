@@ -627,7 +627,9 @@ impl ReadService {
 pub(crate) fn write_answer(looked: Answer) -> v1::LookAnswer {
     match looked {
         Ok((index, looked)) => v1::LookAnswer {
-            looked: postcard::to_allocvec(&(index.0, looked)).expect("plain data always encodes").into(),
+            looked: looked
+                .append_ids(postcard::to_allocvec(&(index.0, &looked)).expect("plain data always encodes"))
+                .into(),
             ..v1::LookAnswer::default()
         },
         Err(error) => v1::LookAnswer {
@@ -642,9 +644,9 @@ pub(crate) fn read_answer(answer: &v1::LookAnswer) -> Answer {
     if !answer.error_code.is_empty() {
         return Err(ClusterError::from_wire(&answer.error_code, &answer.error_message));
     }
-    let (index, looked) = postcard::from_bytes(&answer.looked)
-        .map_err(|_| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))?;
-    Ok((Index(index), looked))
+    postcard::take_from_bytes::<(u64, ReadResponse)>(&answer.looked)
+        .and_then(|((index, response), rest)| Ok((Index(index), response.with_ids(rest)?)))
+        .map_err(|_| ClusterError::new(ErrorCode::Internal, "an answer to a transaction cannot be read"))
 }
 
 #[cfg(test)]

@@ -442,7 +442,14 @@ impl Worker {
                     .fail(Check::Invariant, format!("entity {id} has the numeric ids {other} and {numeric}"));
             }
         }
-        // JavaScript can hold the ids that Cypher allocates. Those of single writes are derived.
+        let mut owners = std::collections::BTreeMap::new();
+        let shared = journal.known.numeric_ids.iter().find_map(|(id, numeric)| {
+            owners
+                .insert(*numeric, *id)
+                .map(|other| format!("the entities {other} and {id} have the numeric id {numeric}"))
+        });
+        shared.into_iter().for_each(|shared| journal.fail(Check::Invariant, shared));
+        // JavaScript can hold the ids that Cypher allocates. Those of single writes are derived until the feature level has risen.
         if let Some(id) =
             found.numeric_ids.values().find(|id| **id >= 1 << 53 && !self.has(Feature::SingleOperations))
         {

@@ -122,7 +122,9 @@ impl Edges {
                 };
                 let block =
                     edge.encode_with(&Marks { types: content.types, edge_key, ..Marks::default() })?;
-                writer.add(&Item::edge(shape.group_of(source), &edge, &block, shape.position.index))?;
+                let group = shape.group_of(source);
+                let id = writer.assign_id(group);
+                writer.add(&Item::edge(group, &edge, &block, shape.position.index, id))?;
             } else {
                 dangling.note(occurrence.place, content.to);
             }

@@ -92,12 +92,9 @@ impl Nodes {
                 None => {
                     last = Some((named, identity));
                     tally.created += 1;
-                    writer.add(&Item::node(
-                        shape.group_of(identity),
-                        identity,
-                        block,
-                        shape.position.index,
-                    ))?;
+                    let group = shape.group_of(identity);
+                    let id = writer.assign_id(group);
+                    writer.add(&Item::node(group, identity, block, shape.position.index, id))?;
                     names.push(&[key], &[identity.digest()]).map_err(unsortable)?;
                     if has_aliases && is_declared {
                         let alias = key_hash(identity.to_string().as_bytes());

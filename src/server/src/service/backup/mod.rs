@@ -44,6 +44,11 @@ impl Services {
         self.check_partition_count(request.metadata())?;
         let partition = router.checked_partition(request.get_ref().partition)?;
         let stated = backup::stated_level(&request)?;
+        if stated < Some(FeatureLevel::ASSIGNED_IDS)
+            && router.handle.shared.level() >= FeatureLevel::ASSIGNED_IDS
+        {
+            return Err(backup::refusal("the cluster stores numeric ids", FeatureLevel::ASSIGNED_IDS));
+        }
         if partition.0 == 0
             && stated < Some(FeatureLevel::COMMIT_IDS)
             && router.handle.shared.directory().iter().next().is_some()
