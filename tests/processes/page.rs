@@ -40,9 +40,39 @@ impl Page {
         result
     }
 
-    /// The statuses of the overview and of a query.
+    /// The statuses of the overview and of a query. The commits have that of a query.
     fn statuses(&self, headers: &[&str]) -> [u16; 2] {
-        ["overview", "query"].map(|what| self.ask(what, headers, &json!({ "statement": "RETURN 1" })).0)
+        let body = json!({ "statement": "RETURN 1", "limit": 1 });
+        let [overview, query, commits] =
+            ["overview", "query", "commits"].map(|what| self.ask(what, headers, &body).0);
+        assert_eq!(commits, query, "{headers:?}");
+        [overview, query]
+    }
+
+    /// All stops of the slider, read in pages from one end.
+    fn stops(&self, end: &str, limit: usize) -> Vec<Json> {
+        let (mut all, mut question) = (Vec::new(), json!({ "newest": end == "newest", "limit": limit }));
+        loop {
+            let (status, page) = self.ask("commits", &[JSON, LOCAL], &question);
+            assert_eq!(status, 200, "{page}");
+            let stops = page["stops"].as_array().unwrap();
+            assert!(stops.len() <= limit, "{page}");
+            if stops.is_empty() {
+                assert_eq!(page["is_complete"], true);
+                return all;
+            }
+            if end == "newest" {
+                question["to"] = stops[0]["timestamp"].clone();
+                all.splice(..0, stops.clone());
+            } else {
+                let last: u64 = stops[stops.len() - 1]["timestamp"].as_str().unwrap().parse().unwrap();
+                question["from"] = (last + 1).to_string().into();
+                all.extend(stops.clone());
+            }
+            if page["is_complete"] == true {
+                return all;
+            }
+        }
     }
 
     fn slow(&self, host: &str) -> String {
@@ -132,5 +162,63 @@ async fn results_are_exact_and_bounded() {
     let many = page.run("UNWIND range(1, 3200) AS i CREATE (n:B) RETURN n");
     assert!(many["graph"]["is_cut"] == true && length(&many["graph"]["nodes"]) == limits::PAGE_NODES_MAX);
     assert_eq!(page.run("MATCH (n) RETURN count(n)")["rows"], json!([["3202"]]), "only what is shown is cut");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_commit_is_listed_from_either_end() {
+    let (cluster, page) = Page::start().await;
+    page.run("UNWIND range(1, 12000) AS i CREATE (:Bulk)");
+    page.run("UNWIND range(1, 40) AS i CALL (i) { CREATE (:Small {i: i}) } IN TRANSACTIONS OF 1 ROW");
+    page.run("MATCH (n:Small) WHERE n.i <= 3 DELETE n CREATE (:Last)");
+    let feed =
+        page.run("CALL db.changes() YIELD commit, timestamp RETURN DISTINCT toString(timestamp), commit");
+    let mut feed = feed["rows"].as_array().unwrap().clone();
+    feed.sort_by_key(Json::to_string);
+    assert_eq!(feed.len(), 42);
+
+    let stops = page.stops("newest", 500);
+    for (end, limit) in [("newest", 1), ("newest", 7), ("oldest", 7)] {
+        let without_times = |stops: &[Json]| Vec::from_iter(stops.iter().map(|stop| stop["commits"].clone()));
+        assert_eq!(without_times(&page.stops(end, limit)), without_times(&stops), "{end} {limit}");
+    }
+    let mut listed = Vec::new();
+    for stop in &stops {
+        let commits = stop["commits"].as_array().unwrap();
+        listed.extend(commits.iter().map(|commit| json!([stop["timestamp"], commit["name"]])));
+    }
+    listed.sort_by_key(Json::to_string);
+    assert_eq!(listed, feed);
+    let counts = |stop: &Json| json!([stop["commits"][0]["changes"], stop["is_cut"]]);
+    assert_eq!(counts(&stops[0]), json!([{ "create": 10_000 }, true]));
+    assert_eq!(counts(&stops[stops.len() - 1]), json!([{ "create": 3, "delete": 3 }, false]));
+    assert_eq!(page.ask("commits", &[JSON, LOCAL], &json!({ "from": "noon", "limit": 1 })).0, 400);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn named_graphs_change_only_where_writes_are_allowed() {
+    let (cluster, page) = Page::start().await;
+    page.run("CREATE (:A)-[:R]->(:A)");
+    page.run("CALL gds.graph.project('kept', '*', '*')");
+    let catalog = || page.run("CALL gds.graph.list() YIELD graphName, schemaWithOrientation")["rows"].clone();
+    let before = catalog();
+    let smuggled = "{} AS parameters UNION CALL gds.graph.drop('kept') YIELD graphName RETURN {}";
+    for question in [
+        json!({ "statement": "CALL gds.graph.drop('kept')" }),
+        json!({ "statement": "CALL gds.graph.project('new', '*', '*')" }),
+        json!({ "statement": "MATCH (a)-->(b) RETURN gds.graph.project('new', a, b)" }),
+        json!({ "statement": "CALL gds.degree.mutate('kept', {mutateProperty: 'degree'})" }),
+    ] {
+        let (status, why) = page.ask("query", &[JSON, LOCAL], &question);
+        assert!(status == 422 && why.to_string().contains("Allow writes"), "{question}: {why}");
+    }
+    let question = json!({ "statement": "RETURN 1", "parameters": smuggled, "writes": true });
+    let (status, why) = page.ask("query", &[JSON, LOCAL], &question);
+    assert!(status == 422 && why.to_string().contains("may only read"), "{why}");
+    for statement in ["CALL gds.degree.stream('kept')", "EXPLAIN CALL gds.graph.drop('kept')"] {
+        assert_eq!(page.ask("query", &[JSON, LOCAL], &json!({ "statement": statement })).0, 200);
+    }
+    assert_eq!(catalog(), before);
     cluster.finish();
 }

@@ -14,6 +14,9 @@ use super::{
     slow::SlowStatements,
 };
 
+/// What stands in the statistics for all reads that the console makes by itself.
+const CONSOLE_READS: &str = "// the console's own reads";
+
 /// It takes one statement after the other. While rows wait for the client, its clock stands still.
 pub(super) struct StatementRecorder {
     databases: Arc<Databases>,
@@ -25,6 +28,8 @@ pub(super) struct StatementRecorder {
     /// The start of the latest statement, and the outline of that.
     text: String,
     outline: Arc<str>,
+    /// What the statistics count the statements as, in place of their outlines.
+    counted_as: Option<Arc<str>>,
     /// The whole statement and its parameters, if a log needs more than the outline.
     whole: Option<(String, Map)>,
     /// The time of the latest statement until the last pause, unless it has ended.
@@ -45,6 +50,7 @@ impl StatementRecorder {
             database: Arc::clone(&session.database.name),
             text: String::new(),
             outline: Arc::default(),
+            counted_as: None,
             whole: None,
             worked: None,
             resumed: None,
@@ -58,6 +64,11 @@ impl StatementRecorder {
         if *self.database != *database {
             self.database = database[..database.floor_char_boundary(100)].to_ascii_lowercase().into();
         }
+    }
+
+    /// Sums the statements up in one row of the statistics. The logs still have each, because the client only claims this.
+    pub(super) fn count_as_console_reads(&mut self) {
+        self.counted_as = Some(CONSOLE_READS.into());
     }
 
     /// Takes the database in which the latest statement has begun.
@@ -117,7 +128,7 @@ impl StatementRecorder {
             (Ending::done_if(outcome == OK), took >= self.logs.slow_threshold, self.whole.take());
         self.databases.default.router.handle.shared.metrics.calls.count(self.call, took, ending);
         self.databases.statistics.record(
-            (Arc::clone(&self.database), Arc::clone(&self.outline)),
+            (Arc::clone(&self.database), Arc::clone(self.counted_as.as_ref().unwrap_or(&self.outline))),
             took,
             outcome != OK,
         );

@@ -5,6 +5,7 @@
 //! | `point_in_time` | timestamps, times, bookmarks and cursors, as users name them |
 //! | `time_travel` | transactions and statements that read the past |
 //! | `feed` | drives the change feed |
+//! | `commits` | lists commits, by summing up the feed |
 //! | `procedures` | the rows of the procedures |
 //! | `net_changes` | what a commit or a range of time has done to each entity |
 //! | `revert` | writes earlier contents as new versions |
@@ -14,6 +15,7 @@
 //! | `derived` | repeats an erasure in branches and predecessors |
 //! | `scrubbing` | waits until the nodes have rewritten their files |
 
+pub mod commits;
 mod derived;
 pub(super) mod erasure;
 pub mod feed;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kotoba_consensus::placement::database::SYSTEM_NAME;
-use kotoba_query::{Failure, Statement};
+use kotoba_query::{Effect, Failure, Statement};
 use kotoba_rpc::types::{Bookmark, Freshness, QueryOptions, ReadLevel};
 use kotoba_txn::Timestamp;
 
@@ -20,6 +20,8 @@ pub struct BeginOptions {
     pub timeout: Option<Duration>,
     /// The transaction is read-only.
     pub only_reads: bool,
+    /// The most that a statement may do. A read-only transaction alone may still change named graphs, as in Neo4j.
+    pub effect_max: Option<Effect>,
     /// The transaction may terminate other transactions and change users although it only reads: tools do so in the database `system`.
     pub is_administrative: bool,
     /// Its client's session is on `system`, which takes no data.
@@ -85,7 +87,7 @@ impl BeginOptions {
         if self.is_in_system && self.is_administrative && is_refused && stays_in_system(statement) {
             return Err(no_data_in_system());
         }
-        if self.only_reads && is_refused {
+        if self.only_reads && is_refused || self.effect_max.is_some_and(|most| statement.effect() > most) {
             let message =
                 "The statement writes, and its transaction was begun for reading: begin one for writing.";
             return Err(Failure { code: "Neo.ClientError.Statement.AccessMode", message: message.into() });

@@ -10,6 +10,7 @@ use kotoba_isolation::{memory::LARGE_BYTES, replay::Transcript};
 use kotoba_node::handle::database::DatabaseState;
 use kotoba_query::{Error, Failure, Map, Monitor as _, Notification, Statement, Summary};
 use kotoba_rpc::{error::CONFLICT, types::Freshness};
+use kotoba_txn::Timestamp;
 
 use super::{
     autocommit::{context, reserve_parameters},
@@ -86,6 +87,13 @@ impl Session {
     #[cfg(not(madsim))]
     pub fn is_under_way(&self, result: u64) -> bool {
         matches!(self.open.results.get(&result), Some(Rows::Streaming(_)))
+    }
+
+    /// The snapshot of an open result, if its statement has chosen one with `AS OF`.
+    pub fn chosen_snapshot(&mut self, result: u64) -> Option<Timestamp> {
+        let Rows::Streaming(stream) = self.open.results.get_mut(&result)? else { return None };
+        let transaction = stream.cursor.graph_mut();
+        transaction.present.is_some().then(|| transaction.core.timestamp())
     }
 
     /// Begins a transaction.

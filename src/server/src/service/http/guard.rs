@@ -5,7 +5,11 @@
 
 use std::net::IpAddr;
 
-use axum::http::{StatusCode, header, request::Parts, uri::Authority};
+use axum::{
+    body::{Body, to_bytes},
+    http::{StatusCode, header, request::Parts, uri::Authority},
+};
+use kotoba_base::limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX};
 use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_node::users::Login;
 use kotoba_rpc::{
@@ -16,6 +20,8 @@ use kotoba_rpc::{
     },
     types::Role,
 };
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 use super::{Http, Refusal};
 use crate::service::{Services, databases};
@@ -41,6 +47,33 @@ pub(super) struct Viewer {
 }
 
 impl Http {
+    /// Admits a request for data, and reads its body.
+    pub(super) async fn admit_question<Q: DeserializeOwned>(
+        &self,
+        request: &Parts,
+        body: Body,
+    ) -> Result<(Viewer, Q), Refusal> {
+        let viewer = self.admit(request).await?;
+        if let Some(why) = viewer.closed {
+            return Err(forbidden(why));
+        }
+        let Ok(Ok(bytes)) = timeout(PAGE_STATEMENT_MAX, to_bytes(body, STATEMENT_BYTES_MAX)).await else {
+            let why = format!(
+                "The request is longer than {STATEMENT_BYTES_MAX} bytes, or did not arrive: send a shorter one."
+            );
+            return Err(Refusal(StatusCode::PAYLOAD_TOO_LARGE, why));
+        };
+        let question = serde_json::from_slice(&bytes).map_err(|error| {
+            Refusal(
+                StatusCode::BAD_REQUEST,
+                format!("The request cannot be read ({error}): reload the page."),
+            )
+        })?;
+        // Its sender may have taken its time.
+        viewer.services.serving()?.users.authorize(&viewer.login, Some(Role::Reader), "the page")?;
+        Ok((viewer, question))
+    }
+
     pub(super) async fn admit(&self, request: &Parts) -> Result<Viewer, Refusal> {
         let text = |name: &str| request.headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let host = request.uri.authority().cloned().or_else(|| text("host")?.parse().ok());
@@ -86,6 +119,6 @@ impl Http {
     }
 }
 
-pub(super) fn forbidden(why: &str) -> Refusal {
+fn forbidden(why: &str) -> Refusal {
     Refusal(StatusCode::FORBIDDEN, why.to_owned())
 }

@@ -5,8 +5,10 @@
 //! | `files`, `page/` | what the browser runs, as it is written |
 //! | `guard` | who may see what |
 //! | `overview` | members, partitions, slow statements |
+//! | `commits` | the stops of the history slider |
 //! | `query`, `sheet`, `picture` | the console's statements, and their bounded results |
 
+mod commits;
 mod files;
 mod guard;
 mod overview;
@@ -79,6 +81,7 @@ impl Http {
                 }
             }
             (&Method::POST, "/page/overview") => json(self.overview(&head).await),
+            (&Method::POST, "/page/commits") => json(self.commits(&head, body).await),
             (&Method::POST, "/page/query") => json(self.query(&head, body).await),
             (&Method::GET | &Method::HEAD, path) if let Some((kind, file)) = files::at(path) => {
                 respond(StatusCode::OK, kind, file.to_owned())

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
-    body::{Body, to_bytes},
+    body::Body,
     http::{StatusCode, request::Parts},
 };
-use kotoba_base::limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX};
+use kotoba_base::limits::PAGE_STATEMENT_MAX;
 use kotoba_node::handle::calls::Call;
-use kotoba_query::{Description, Error, Failure, Kind, Map, Value};
+use kotoba_query::{Description, Effect, Error, Failure, Kind, Map, Value};
 use kotoba_rpc::{net, wire::json::from_json};
 use kotoba_session::{
     statement::{options::BeginOptions, session::Session},
@@ -16,19 +16,16 @@ use kotoba_session::{
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::{
-    Http, Refusal,
-    guard::{Viewer, forbidden},
-    sheet::Sheet,
-};
+use super::{Http, Refusal, guard::Viewer, sheet::Sheet};
 use crate::service::{recorder::StatementRecorder, transact};
 
 /// Rows that are read at a time.
 const ROWS: usize = 128;
 /// There is one.
 const RESULT: u64 = 0;
+const ACCESS_MODE: &str = "Neo.ClientError.Statement.AccessMode";
 
 #[derive(Deserialize)]
 struct Question {
@@ -40,27 +37,28 @@ struct Question {
     parameters: String,
     /// A point in time to read at.
     as_of: Option<String>,
+    /// The console has sent the statement by itself, to fill the page.
+    #[serde(default)]
+    background: bool,
 }
 
 impl Http {
     pub(super) async fn query(&self, request: &Parts, body: Body) -> Result<Json, Refusal> {
-        let Viewer { services, login, closed } = self.admit(request).await?;
+        let (Viewer { services, login, .. }, question) =
+            self.admit_question::<Question>(request, body).await?;
         let serving = services.serving()?;
-        if let Some(why) = closed {
-            return Err(forbidden(why));
-        }
-        let question = read(body).await?;
-        // Its sender may have taken its time.
-        serving.users.authorize(&login, None, "the page")?;
         let as_of = question
             .as_of
             .as_deref()
             .map(|text| serving.transactions.point_in_time(&Value::String(text.into())));
         let as_of =
             as_of.transpose().map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, error.what()))?;
-        let client = Client::new(Protocol::Http, login, net::client_address(&request.extensions));
+        let client = Client::new(Protocol::Http, login.clone(), net::client_address(&request.extensions));
         let mut session = Session::new(Arc::clone(&serving.transactions), client);
         let mut recorder = StatementRecorder::new(serving, Call::PageRun, &session);
+        if question.background && !question.writes {
+            recorder.count_as_console_reads();
+        }
         let limit = serving
             .transactions
             .default_timeout()
@@ -68,6 +66,7 @@ impl Http {
         let terms = BeginOptions {
             timeout: Some(limit),
             only_reads: !question.writes,
+            effect_max: (!question.writes).then_some(Effect::Read),
             as_of,
             ..BeginOptions::default()
         };
@@ -79,20 +78,12 @@ impl Http {
         };
         // Where the browser leaves, this is dropped, and the statement ends wherever it is.
         let result = serving.transactions.job(Box::pin(running)).await?;
-        result.map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, limit)))
+        let mut answer = result
+            .map_err(|error| Refusal(StatusCode::UNPROCESSABLE_ENTITY, explain(&error, terms, limit)))?;
+        // The statement may have created the first user, whom the login then stands for, or have dropped its own.
+        answer["user"] = serving.users.allows(&login, None).then(|| login.name()).into();
+        Ok(answer)
     }
-}
-
-async fn read(body: Body) -> Result<Question, Refusal> {
-    let Ok(Ok(bytes)) = timeout(PAGE_STATEMENT_MAX, to_bytes(body, STATEMENT_BYTES_MAX)).await else {
-        let why = format!(
-            "The request is longer than {STATEMENT_BYTES_MAX} bytes, or did not arrive: send a shorter one."
-        );
-        return Err(Refusal(StatusCode::PAYLOAD_TOO_LARGE, why));
-    };
-    serde_json::from_slice(&bytes).map_err(|error| {
-        Refusal(StatusCode::BAD_REQUEST, format!("The request cannot be read ({error}): reload the page."))
-    })
 }
 
 async fn run(
@@ -105,6 +96,7 @@ async fn run(
     let parameters = parameters(session, recorder, question.parameters.trim(), terms).await?;
     recorder.begin(&question.statement, &parameters);
     let columns = session.run_alone(terms, Map::new(), RESULT, &question.statement, parameters).await?;
+    let as_of = session.chosen_snapshot(RESULT);
     let (summary, is_cut) = loop {
         let (batch, end) = session.next(RESULT, ROWS).await?;
         let is_cut = batch.rows.iter().any(|row| sheet.add(row).is_err());
@@ -127,6 +119,8 @@ async fn run(
         "json": sheet.json,
         "is_cut": is_cut,
         "only_reads": summary.kind == Kind::Read,
+        "database": *session.database.name,
+        "as_of": as_of.map(|timestamp| timestamp.to_string()),
         "graph": sheet.picture,
         "changes": transact::summary(&summary).counters,
         "plan": summary.plan.iter().flatten().map(step).collect::<Json>(),
@@ -145,12 +139,16 @@ async fn parameters(
     let value = match serde_json::from_str(if text.is_empty() { "{}" } else { text }) {
         Ok(json) => Some(from_json(json)),
         Err(_) => {
-            let (terms, statement) =
-                (BeginOptions { only_reads: true, ..terms }, format!("RETURN\n{text}\nAS parameters"));
+            let (terms, statement) = (
+                BeginOptions { only_reads: true, effect_max: Some(Effect::Read), ..terms },
+                format!("RETURN\n{text}\nAS parameters"),
+            );
             recorder.begin(&statement, &Map::new());
             let started = session.run_alone(terms, Map::new(), RESULT, &statement, Map::new()).await;
-            let place =
-                |error: Error| Error { message: format!("In the parameters: {}", error.message), ..error };
+            let place = |error: Error| match error.code {
+                ACCESS_MODE => invalid("The parameters may only read: move the write into the statement."),
+                _ => Error { message: format!("In the parameters: {}", error.message), ..error },
+            };
             started.map_err(place)?;
             let (batch, end) = session.next(RESULT, ROWS).await.map_err(place)?;
             if end.is_none() {
@@ -162,18 +160,18 @@ async fn parameters(
     };
     match value {
         Some(Value::Map(map)) => Ok(Arc::unwrap_or_clone(map)),
-        _ => Err(Failure {
-            code: "Neo.ClientError.Request.Invalid",
-            message: "The parameters are no map: write {name: 'Ann'}.".into(),
-        }
-        .into()),
+        _ => Err(invalid("The parameters are no map: write {name: 'Ann'}.")),
     }
 }
 
+fn invalid(message: &str) -> Error {
+    Failure { code: "Neo.ClientError.Request.Invalid", message: message.into() }.into()
+}
+
 /// The advice for drivers does not help where the console has set the options. The console matches "The statement writes".
-fn explain(error: &Error, limit: Duration) -> String {
+fn explain(error: &Error, terms: BeginOptions, limit: Duration) -> String {
     match error.code {
-        "Neo.ClientError.Statement.AccessMode" => {
+        ACCESS_MODE if terms.only_reads || terms.as_of.is_some() => {
             "The statement writes: tick \"Allow writes\" to run it.".to_owned()
         }
         "Neo.ClientError.Transaction.TransactionTimedOut" => format!(
