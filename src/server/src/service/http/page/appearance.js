@@ -20,6 +20,11 @@ const LISTED_MAX = 12;
 const chosen = { colour: "", size: "" };
 let categories = new Palette();
 
+/** @type {() => void} */
+export function forgetAppearance() {
+  chosen.colour = chosen.size = "";
+}
+
 /** @type {(vertices: Vertex[]) => boolean} */
 export const isColouredByLabel = (vertices) => !vertices.some((vertex) => propertyOf(vertex, chosen.colour));
 

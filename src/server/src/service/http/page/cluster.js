@@ -8,12 +8,24 @@ const CHANGES_MAX = 100;
 const MOVED_MS = 5000;
 
 const states = new Map();
+/** The leaders of the groups of one database. */
 const leaders = new Map();
+let database;
+
+/** @type {() => void} */
+export function clearCluster() {
+  states.clear();
+  leaders.clear();
+  for (const id of ["members", "changes", "partitions", "partitions-note", "replicas"]) fill(id);
+}
 
 export function showCluster(overview) {
   const nodes = overview.nodes.map((node) => (node.sick && node.state === "up" ? { ...node, state: "sick" } : node));
   const groups = groupsOf(overview);
-  noteChanges(nodes, groups);
+  if (overview.database !== database) leaders.clear();
+  database = overview.database;
+  noteStates(nodes);
+  noteLeaders(groups);
   const members = nodes.map((node, nth) => {
     const led = groups.filter(({ leader }) => leader?.node === node.id).length;
     const figures = node.replicas.length ? [led, node.replicas.length, lagOf(node.replicas)] : ["–", "–", "–"];
@@ -59,7 +71,7 @@ function row({ name, leader, replicas }) {
   return [String(name), ...led, lags.join(", ")];
 }
 
-function noteChanges(nodes, groups) {
+function noteStates(nodes) {
   const isFirst = states.size === 0;
   for (const id of states.keys()) {
     if (nodes.some((node) => node.id === id)) continue;
@@ -70,12 +82,16 @@ function noteChanges(nodes, groups) {
     if (!isFirst && states.get(id) !== state) note(`${id}: ${states.get(id) ?? "new"} → ${state}`);
     states.set(id, state);
   }
+}
+
+function noteLeaders(groups) {
+  const isFirst = leaders.size === 0;
   const moved = groups.filter(({ name, leader }) => isFirst || leaders.get(name)?.node !== leader?.node);
   for (const { name, leader } of moved) leaders.set(name, { node: leader?.node, since: isFirst ? 0 : Date.now() });
   if (isFirst) return;
   for (const [node, its] of Map.groupBy(moved, ({ leader }) => leader?.node)) {
     const names = its.slice(0, 6).map(({ name }) => name).join(", ");
-    note(`${node ?? "Nobody"} now leads ${names}${its.length > 6 ? ` and ${counted(its.length - 6, "other")}` : ""}`);
+    note(`${node ?? "Nobody"} now leads ${names}${its.length > 6 ? ` and ${counted(its.length - 6, "other")}` : ""}${database === "neo4j" ? "" : ` in ${database}`}`);
   }
 }
 

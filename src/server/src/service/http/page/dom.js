@@ -24,7 +24,7 @@ export function fill(id, ...children) {
 export function table(head, rows) {
   const kinds = head.map((_, at) => (rows.some((row) => typeof row[at] === "number") ? { class: "number" } : {}));
   const shown = (cell) => (typeof cell === "number" ? cell.toLocaleString("en") : cell);
-  const line = (tag, cells) => html("tr", {}, ...cells.map((cell, at) => html(tag, kinds[at], shown(cell))));
+  const line = (tag, cells) => html("tr", {}, ...cells.map((cell, at) => html(tag, { ...kinds[at], "data-column": head[at] }, shown(cell))));
   return html("table", {}, html("thead", {}, line("th", head)), html("tbody", {}, ...rows.map((row) => line("td", row))));
 }
 
@@ -37,9 +37,14 @@ export function hued(element, nth) {
   return element;
 }
 
+/** @type {(element: HTMLElement, action: () => void) => void} The second click of a double click would repeat the action, or hit what has taken its place. */
+export function onSingleClick(element, action) {
+  element.addEventListener("click", ({ detail }) => detail > 1 || action());
+}
+
 export function button(text, action) {
   const element = html("button", { type: "button" }, text);
-  element.addEventListener("click", action);
+  onSingleClick(element, action);
   return element;
 }
 
@@ -47,4 +52,6 @@ export const named = (name, nth) => hued(html("span", { class: "named" }, name),
 export const chip = (name, count) => html("span", { class: "chip" }, name, count === undefined ? "" : html("span", { class: "quiet" }, count.toLocaleString("en")));
 export const badge = (text, tone) => html("span", { class: `badge ${tone}` }, text);
 export const time = (date) => html("time", { class: "quiet", title: date.toString() }, date.toLocaleTimeString("en-GB"));
+/** @type {(time: string | null) => string} A datetime of the node, in the browser's zone. */
+export const clock = (time) => (Number.isNaN(Date.parse(time)) ? "time unknown" : new Date(time).toLocaleString("sv"));
 export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;

@@ -19,14 +19,20 @@ function csvCell(text, value) {
   return `"${text.replace(/(^|[;\t\r\n])(?=['"]*\s*[=+\-@])/g, "$1'").replaceAll('"', '""')}"`;
 }
 
-export function saveCsv({ columns, rows, json }) {
+/** @type {(result: {json: string[], is_cut: boolean}) => string} A file must not pass for the whole result if it is not. */
+const fileName = ({ json, is_cut: isCut }) => (isCut ? `result-first-${json.length}` : "result");
+
+export function saveCsv(result) {
+  const { columns, rows, json } = result;
   const lines = json.map((values, nth) => JSON.parse(values).map((value, column) => csvCell(rows[nth][column], value)));
   // The byte order mark tells Excel the encoding.
-  save("result.csv", "text/csv", `\uFEFF${[columns.map((name) => csvCell(name, name)), ...lines].map((line) => `${line.join()}\r\n`).join("")}`);
+  save(`${fileName(result)}.csv`, "text/csv", `\uFEFF${[columns.map((name) => csvCell(name, name)), ...lines].map((line) => `${line.join()}\r\n`).join("")}`);
 }
 
 /** The rows are never parsed, so large integers stay exact. */
-export const saveJson = ({ columns, json }) => save("result.json", "application/json", `{"columns":${JSON.stringify(columns)},"rows":[${json.join(",\n")}]}\n`);
+export function saveJson(result) {
+  save(`${fileName(result)}.json`, "application/json", `{"columns":${JSON.stringify(result.columns)},"rows":[${result.json.join(",\n")}]}\n`);
+}
 
 /** The file has no style sheet, so each element gets its computed style. */
 export function saveSvg() {

@@ -3,24 +3,42 @@
 import { isLoggedOn } from "./api.js";
 import { offers } from "./completion.js";
 import { tokens } from "./cypher.js";
-import { byId, html } from "./dom.js";
+import { button, byId, html, set } from "./dom.js";
 
 const HISTORY_MAX = 50;
-/** Longer statements are neither highlighted nor kept. */
+/** Longer statements are neither highlighted nor stored. */
 const LENGTH_MAX = 20_000;
+const LISTED_LENGTH_MAX = 1000;
 
 const [input, copy, list] = ["statement", "highlighted", "completions"].map(byId);
 let offered = { start: 0, words: [] };
 let chosen = 0;
-/** Newest first. */
-let history = [];
-/** The entry that is shown, and the text that it has replaced. */
-let recalled = { position: -1, draft: "" };
+/** @type {string[] | undefined} Newest first: what has run, and what was typed and then replaced. Undefined until it is loaded. */
+let history;
+/** The editor has typed text that has not run. */
+let isDraft = false;
+/** @type {string | undefined} The draft that the page has replaced last. The browser cannot undo that. */
+let replaced;
 
+/** @type {(text: string) => void} A draft goes to the recent statements. */
 export function setStatement(text) {
+  shelveDraft();
   input.value = text;
   highlight();
   closeList();
+}
+
+/** @type {() => void} */
+function shelveDraft() {
+  if (isDraft && input.value.trim()) addToHistory((replaced = input.value));
+  isDraft = false;
+}
+
+/** @type {() => void} Forgets all that is in memory. The browser has stored nothing of a user who has logged on. */
+export function clearEditor() {
+  [isDraft, replaced, history] = [false, undefined, undefined];
+  setStatement("");
+  for (const element of [list, byId("recent")]) element.replaceChildren();
 }
 
 function highlight() {
@@ -71,16 +89,27 @@ function accept() {
   closeList();
 }
 
+/** @type {(statement: string) => boolean} */
+const hasPassword = (statement) => /password/i.test(statement);
+
+/** @type {(statement: string) => void} Notes that a statement runs. */
 export function remember(statement) {
-  recalled = { position: -1, draft: "" };
-  if (/password/i.test(statement) || statement.length > LENGTH_MAX) return;
+  loadHistory();
+  if (statement === input.value) isDraft = false;
+  if (hasPassword(statement)) setHistory(history.filter((earlier) => earlier !== statement));
+  else addToHistory(statement);
+}
+
+/** @type {(statement: string) => void} */
+function addToHistory(statement) {
+  loadHistory();
   setHistory([statement, ...history.filter((earlier) => earlier !== statement)].slice(0, HISTORY_MAX));
 }
 
 /** A user's statements stay in memory, like the password. */
 export function loadHistory() {
   try {
-    history = isLoggedOn() ? [] : JSON.parse(localStorage.history ?? "[]").map(String);
+    history ??= isLoggedOn() ? [] : JSON.parse(localStorage.history ?? "[]").map(String);
   } catch {
     history = [];
   }
@@ -89,9 +118,10 @@ export function loadHistory() {
 
 function setHistory(statements) {
   history = statements;
+  const stored = statements.filter((statement) => statement.length <= LENGTH_MAX && !hasPassword(statement));
   try {
     if (!statements.length) localStorage.removeItem("history");
-    else if (!isLoggedOn()) localStorage.history = JSON.stringify(statements);
+    else if (!isLoggedOn()) localStorage.history = JSON.stringify(stored);
   } catch {
     // The browser stores nothing: the history lasts as long as the page.
   }
@@ -100,27 +130,31 @@ function setHistory(statements) {
 
 function showHistory() {
   const entry = (statement) => {
-    const button = html("button", { class: "link", title: statement }, statement);
-    button.addEventListener("click", () => {
+    const element = button(statement.slice(0, LISTED_LENGTH_MAX), () => {
       setStatement(statement);
       input.focus();
     });
-    return html("li", {}, button);
+    return html("li", {}, set(element, { class: "link", title: element.textContent }));
   };
   byId("recent").replaceChildren(...history.map(entry));
 }
 
 function recall(step) {
-  if (recalled.position < 0) recalled.draft = input.value;
-  // The newest entry is usually still in the editor.
-  const skip = recalled.position < 0 && step > 0 && history[0] === input.value ? 1 : 0;
-  recalled.position = Math.max(-1, Math.min(history.length - 1, recalled.position + step + skip));
-  setStatement(history[recalled.position] ?? recalled.draft);
+  shelveDraft();
+  const statement = history?.[history.indexOf(input.value) + step];
+  if (statement !== undefined) setStatement(statement);
+}
+
+/** @type {() => void} */
+function restoreDraft() {
+  setStatement(replaced);
+  [isDraft, replaced] = [true, undefined];
 }
 
 /** What a key does, if the editor takes it. */
 function actionOf({ key, ctrlKey, metaKey, shiftKey }) {
   const step = { ArrowUp: -1, ArrowDown: 1 }[key];
+  if ((ctrlKey || metaKey) && key === "z") return !isDraft && replaced !== undefined && restoreDraft;
   if (ctrlKey || metaKey) return step ? () => recall(-step) : key === " " && (() => openList(true));
   if (list.hidden || shiftKey) return undefined;
   return step ? () => choose(chosen + step) : { Tab: accept, Escape: closeList }[key];
@@ -137,6 +171,7 @@ input.addEventListener("keydown", (event) => {
   }
 });
 input.addEventListener("input", ({ inputType, data }) => {
+  [isDraft, replaced] = [true, undefined];
   highlight();
   if (inputType === "insertText" && data?.length === 1) openList(false);
   else closeList();

@@ -12,7 +12,7 @@ const NODES = "UNWIND $ids AS id MATCH (n) WHERE elementId(n) = id RETURN n";
 const BETWEEN = "UNWIND $ids AS id MATCH (a)-[r]->(b) WHERE elementId(a) = id AND elementId(b) IN $ids RETURN r";
 const AROUND = "MATCH (a)-[r]-(b) WHERE elementId(a) = $id RETURN r, b LIMIT $limit";
 
-/** The result's graph, and the point in time that it shows. */
+/** The result's graph, and its `origin`: the database and the point in time that it shows. */
 let source;
 /** How many neighbours are shown, by element id. */
 let expanded = new Map();
@@ -23,16 +23,18 @@ let shown = { vertices: [], edges: [] };
 let building = new AbortController();
 
 /** `isSameQuestion`: only the point in time differs from the last result. */
-export function explore(graph, asOf, isSameQuestion) {
-  source = { graph, asOf };
+export function explore(graph, origin, isSameQuestion) {
   if (!isSameQuestion) clearGraph();
+  source = { graph, origin };
   return build();
 }
 
 export function clearGraph() {
   building.abort();
   [expanded, hidden, places] = [new Map(), new Set(), new Map()];
+  source = undefined;
   show([], []);
+  fill("graph-note");
 }
 
 function show(vertices, edges) {
@@ -43,7 +45,7 @@ function show(vertices, edges) {
 async function build() {
   building.abort();
   building = new AbortController();
-  const [{ signal }, { graph, asOf }] = [building, source];
+  const [{ signal }, { graph, origin }] = [building, source];
   const [nodes, relationships, notes] = [new Map(), new Map(), new Set()];
   const add = ({ nodes: own, relationships: links, is_cut: isCut }) => {
     for (const node of own) if (!nodes.get(node.cid)?.properties && !hidden.has(node.cid)) nodes.set(node.cid, node);
@@ -51,7 +53,7 @@ async function build() {
     if (isCut) notes.add("Only a part is drawn.");
   };
   const fetchInto = async (statement, parameters) => {
-    const result = await read(statement, parameters, { asOf, signal });
+    const result = await read(statement, parameters, { ...origin, signal });
     add({ ...result.graph, is_cut: result.graph.is_cut || result.is_cut });
     return result.rows.length;
   };

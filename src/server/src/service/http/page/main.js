@@ -1,10 +1,12 @@
 // Keeps the page up to date, and asks for a password when the node wants one.
 
-import { showCostly, showRunning, showSlow } from "./activity.js";
-import { ask, isLoggedOn, logOff, logOn, useDatabase } from "./api.js";
-import { showCluster } from "./cluster.js";
-import { closeConsole, openConsole } from "./console.js";
+import { clearActivity, showCostly, showRunning, showSlow } from "./activity.js";
+import { ask, isLoggedOn, lacksDatabase, logOff, needsLogOn, pause, selectedDatabase, useDatabase } from "./api.js";
+import { clearCluster, showCluster } from "./cluster.js";
+import { closeConsole, forgetUser, openConsole, resumeScript, scriptEnded } from "./console.js";
+import { clearDatabases, followUrl, onDatabaseChange, showDatabases } from "./databases.js";
 import { byId, counted, fill } from "./dom.js";
+import { hideLogOn, isAsking, onLogOn, refuseLogOn, showLogOn } from "./logon.js";
 
 const PAUSE_MS = 1000;
 const TIMEOUT_MS = 10_000;
@@ -12,6 +14,12 @@ const PAGES = ["console", "activity", "cluster"];
 
 /** Why this browser may run no statements, if it may not. */
 let closedBecause;
+/** Aborted when the user or the database changes: no answer for the earlier one is shown, and the next update comes at once. */
+let round = new AbortController();
+/** The page has shown something since the last logon. */
+let isAdmitted = false;
+/** The script that the end of a logon or of a database has stopped. */
+let stopped;
 
 function showPage() {
   const wanted = closedBecause ? "cluster" : (PAGES.find((page) => location.hash === `#${page}`) ?? PAGES[0]);
@@ -36,7 +44,9 @@ function show(overview) {
   if (!serving) showState("not serving", "bad", problems);
   else if (overview.problems.length || overview.nodes.some(({ state }) => state !== "up")) showState("degraded", "warn", problems);
   else showState("serving", "good", problems);
-  showDatabases(overview);
+  // The node's own choice could change with the user's roles.
+  useDatabase(overview.database);
+  if (!closed) showDatabases(overview.databases);
   showCluster(overview);
   showSlow(overview);
   fill("closed", closed ?? "");
@@ -47,23 +57,18 @@ function show(overview) {
   byId("costly-card").hidden = !overview.shows_slow;
   byId("slow-card").hidden = !overview.shows_slow;
   byId("cluster-page").classList.remove("stale");
-  byId("log-off").hidden = !isLoggedOn();
   byId("board").hidden = false;
-  if (!byId("log-on").hidden) byId("statement").focus();
-  byId("log-on").hidden = true;
+  admit();
+  stopped = undefined;
 }
 
-function showDatabases({ database, databases }) {
-  const select = byId("database");
-  // Replacing the options would close the open list.
-  if (`${[...select.options].map(({ value }) => value)}` !== `${databases}`) select.replaceChildren(...databases.map((name) => new Option(name)));
-  select.value = database;
-  select.hidden = databases.every((name) => name === "neo4j");
-  select.onchange = async () => {
-    useDatabase(select.value);
-    closeConsole();
-    show(await ask("overview", {}, AbortSignal.timeout(TIMEOUT_MS)));
-  };
+function admit() {
+  isAdmitted = true;
+  byId("log-off").hidden = !isLoggedOn();
+  if (!isAsking()) return;
+  if (hideLogOn() === stopped?.user) resumeScript(stopped);
+  stopped = undefined;
+  byId("statement").focus();
 }
 
 function faultOf({ id, replicas }) {
@@ -71,37 +76,62 @@ function faultOf({ id, replicas }) {
   return faulted.length ? [`${id} has ${counted(faulted.length, "replica")} out of service: ${faulted[0].fault}`] : [];
 }
 
-async function askForPassword() {
-  fill("log-on-problem", isLoggedOn() ? "The user's name or the password is wrong." : "");
-  logOff();
-  closeConsole();
-  fill("slow");
-  fill("costly");
-  fill("running");
+/** Nothing of the last user stays in the page. */
+async function askForPassword(error) {
+  const hadPassword = isLoggedOn();
+  byId("board").hidden = byId("log-off").hidden = byId("pages").hidden = true;
   showState("not logged on", "warn", []);
-  byId("board").hidden = byId("database").hidden = byId("log-off").hidden = byId("pages").hidden = true;
-  byId("log-on").hidden = false;
-  byId(byId("user").value ? "password" : "user").focus();
-  await new Promise((resolve) => byId("log-on").addEventListener("submit", resolve, { once: true }));
-  logOn(byId("user").value, byId("password").value);
-  byId("password").value = "";
+  if (isAdmitted) {
+    stopped = await scriptEnded();
+    const lost = error.status === 401 ? "Your password was changed, or your user was removed." : error.message;
+    const reason = stopped?.user === undefined ? (hadPassword ? lost : "The cluster has users now.") : "";
+    for (const forget of [forgetUser, clearActivity, clearCluster, clearDatabases, followUrl]) forget();
+    showLogOn([reason, stopped?.message].filter(Boolean).join("\n"), stopped?.user ?? "");
+  } else if (!isAsking()) {
+    showLogOn("", "");
+  } else if (hadPassword) {
+    refuseLogOn(error);
+  }
+  isAdmitted = false;
+  logOff();
+}
+
+/** Offers the other databases, since the trouble may be with the selected one alone. */
+async function showRefusal(error, signal) {
+  const others = selectedDatabase() && (await ask("overview", {}, signal, null).catch((error) => ({ error })));
+  if (round.signal.aborted) return;
+  if (others?.error && needsLogOn(others.error)) return askForPassword(others.error);
+  if (others?.databases) {
+    showDatabases(others.databases);
+    admit();
+  }
+  if (!lacksDatabase(error)) return showState(error.status === 403 ? "refused" : "not serving", "bad", [error.message]);
+  byId("board").hidden = byId("pages").hidden = true;
+  const message = `There is no database ${selectedDatabase()}${isLoggedOn() ? " in which you have a role" : ""}. Choose another one at the top of the page.`;
+  stopped = (await scriptEnded()) ?? stopped;
+  closeConsole();
+  showState("no such database", "warn", [message, stopped?.message].filter(Boolean));
+}
+
+async function update() {
+  const signal = () => AbortSignal.any([round.signal, AbortSignal.timeout(TIMEOUT_MS)]);
+  try {
+    show(await ask("overview", {}, signal()));
+    if (!byId("activity-page").hidden) await Promise.all([showRunning, showCostly].map((list) => list(signal())));
+  } catch (error) {
+    if (round.signal.aborted) return;
+    if (needsLogOn(error)) return askForPassword(error);
+    byId("cluster-page").classList.add("stale");
+    if (error.status) return showRefusal(error, signal());
+    showState("no answer", "bad", ["This node does not answer: what is shown is old. The page keeps trying."]);
+  }
 }
 
 async function follow() {
   for (;;) {
-    try {
-      if (!document.hidden) show(await ask("overview", {}, AbortSignal.timeout(TIMEOUT_MS)));
-      if (!document.hidden && !byId("activity-page").hidden) await Promise.all([showRunning, showCostly].map((list) => list(AbortSignal.timeout(TIMEOUT_MS))));
-    } catch (error) {
-      if (error.status === 401) {
-        await askForPassword();
-        continue;
-      }
-      byId("cluster-page").classList.add("stale");
-      if (error.status) showState(error.status === 403 ? "refused" : "not serving", "bad", [error.message]);
-      else showState("no answer", "bad", ["This node does not answer: what is shown is old. The page keeps trying."]);
-    }
-    await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    round = new AbortController();
+    if (!document.hidden) await update();
+    await pause(PAUSE_MS, round.signal);
   }
 }
 
@@ -118,8 +148,14 @@ function offerThemes() {
   apply();
 }
 
-byId("log-on").addEventListener("submit", (event) => event.preventDefault());
+onLogOn(() => round.abort());
+onDatabaseChange(() => {
+  stopped = undefined;
+  closeConsole();
+  round.abort();
+});
 byId("log-off").addEventListener("click", () => location.reload());
 window.addEventListener("hashchange", showPage);
 offerThemes();
+followUrl();
 follow();

@@ -11,6 +11,9 @@ const CAPTION_LENGTH_MAX = 24;
 /** The user's choice of a property, by label. */
 const chosenCaptions = new Map();
 
+/** @type {() => void} */
+export const forgetCaptions = () => chosenCaptions.clear();
+
 export function captionOf({ labels, properties }) {
   const own = properties ?? [];
   const named = (pattern) => own.find(({ name }) => pattern.test(name));

@@ -58,6 +58,7 @@ export function commandHint(statement) {
 
 export function explainRefusal(error, parameters, asOf) {
   if (asOf && isRefusedWrite(error)) return 'The statement writes, and the past cannot be changed: click "Back to now", and run it with "Allow writes" ticked.';
+  if (asOf && error.message.startsWith("A timestamp or bookmark holds only")) return 'The slider shows the past of the selected database: click "Back to now", or choose the other database at the top of the page.';
   const [, what, line, column] = /^In the parameters: (.*) \(line (\d+), column (\d+)\)$/.exec(error.message.split("\n")[0]) ?? [];
   return what ? `In the parameters: ${parameterMistake(parameters, what, Number(line), Number(column))}` : error.message;
 }
