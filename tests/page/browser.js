@@ -1,6 +1,7 @@
 // One page in headless Chromium, and the runner of its checks.
 
 const assert = require("node:assert/strict");
+const fs = require("node:fs");
 const { chromium } = require("playwright-core");
 const cluster = require("./cluster.js");
 
@@ -14,6 +15,30 @@ const sees = (selector, hasText) => tab.page.locator(selector, { hasText }).firs
 const count = (selector) => tab.page.locator(selector).count();
 const shoot = (name) => tab.page.screenshot({ path: `target/page/${name}.png` });
 const goTo = (name) => tab.page.getByRole("link", { name }).click();
+
+const statement = () => tab.page.getByLabel("Query", { exact: true });
+const writes = () => tab.page.getByLabel("Allow writes");
+const slider = () => tab.page.getByLabel("History");
+/** @type {(name: string | RegExp) => Promise<void>} */
+const click = (name) => tab.page.getByRole("button", { name, exact: true }).click();
+/** @type {(nodes: number, relationships: number) => Promise<void>} */
+const drawn = (nodes, relationships) =>
+  eventually(async () => assert.deepEqual([await count(".vertex"), await count(".edge")], [nodes, relationships]));
+
+/** @type {(user: string, password: string) => Promise<void>} */
+async function logOn(user, password) {
+  await tab.page.getByLabel("User").fill(user);
+  await press("Tab");
+  await tab.page.keyboard.insertText(password);
+  await press("Enter");
+}
+
+/** @type {(format: string) => Promise<string>} */
+async function download(format) {
+  const saving = tab.page.waitForEvent("download");
+  await click(format);
+  return fs.readFileSync(await (await saving).path(), "utf8");
+}
 
 async function press(...keys) {
   for (const key of keys) await tab.page.keyboard.press(key);
@@ -36,7 +61,7 @@ async function open(origin, options = {}) {
   page.on("pageerror", (error) => complaints.push(error.stack));
   page.on("console", (message) => message.type() === "error" && !/^Failed to load/.test(message.text()) && complaints.push(message.text()));
   page.on("request", (request) => /^https?:\/\/(?!127\.0\.0\.1:)/.test(request.url()) && complaints.push(request.url()));
-  await eventually(() => page.request.get(`${origin}/livez`));
+  await eventually(() => page.request.get(new URL("/livez", origin).href));
   if (process.env.FROM_DISK) {
     const file = (route) => route.request().url().split("/").pop();
     await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/server/src/service/http/page/${file(route)}` }));
@@ -47,8 +72,8 @@ async function open(origin, options = {}) {
   await page.goto(origin);
 }
 
-async function run(statement) {
-  await tab.page.getByLabel("Query", { exact: true }).fill(statement);
+async function run(text) {
+  await statement().fill(text);
   await press("Control+Enter");
 }
 
@@ -72,4 +97,4 @@ async function runChecks(checks) {
   }
 }
 
-module.exports = { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks };
+module.exports = { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks, statement, writes, slider, click, drawn, logOn, download };

@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const http = require("node:http");
-const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks } = require("./browser.js");
+const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks, writes, slider, click, logOn } = require("./browser.js");
 const cluster = require("./cluster.js");
 
 const PASSWORD = "open: sésame";
@@ -16,14 +16,6 @@ const PEOPLE = `
   WITH c, p, i WHERE i IN [0, 1, 2, 4] CREATE (p)-[:WORKS_AT]->(c)`;
 const ALL = "MATCH (a)-[r]->(b) RETURN a, r, b";
 const ENDLESS = "UNWIND range(1, 99999) AS i UNWIND range(1, 99999) AS j RETURN sum(j), 'secret'";
-
-async function logOn(password) {
-  const { page } = tab;
-  await page.getByLabel("User").fill("ann");
-  await press("Tab");
-  await page.keyboard.insertText(password);
-  await press("Enter");
-}
 
 const checks = {
   async "a node says whom it waits for, and then shows the cluster"() {
@@ -124,11 +116,11 @@ const checks = {
     await page.getByRole("button", { name: "Clear" }).click();
     fs.writeFileSync(`${cluster.directory}/password`, PASSWORD);
     cluster.command("user", "add", "ann", "--new-password-file=password");
-    await logOn("another one");
+    await logOn("ann", "another one");
     await sees("#log-on", "wrong");
     assert.equal(await page.textContent("#rows"), "");
     await shoot("log-on");
-    await logOn(PASSWORD);
+    await logOn("ann", PASSWORD);
     await run(ALL);
     await sees("#summary", "14 rows");
     assert.deepEqual(await page.evaluate(() => ({ ...localStorage, ...sessionStorage })), { theme: "light" });
@@ -148,10 +140,21 @@ const checks = {
       ignoreHTTPSErrors: true,
       extraHTTPHeaders: { "x-forwarded-for": "unknown" },
     });
-    await logOn(PASSWORD);
+    await logOn("ann", "another one");
+    await sees("#log-on-problem", "wrong");
+    assert(await tab.page.locator("#board").isHidden());
+    await logOn("ann", PASSWORD);
     await sees("#state", /^serving/);
+    assert.equal(await tab.page.evaluate(() => location.protocol), "https:");
     await run(ALL);
     await sees("#summary", "14 rows");
+    await writes().check();
+    await run("CREATE (:Encrypted)");
+    await sees("#summary", "nodes created: 1");
+    await slider().press("ArrowLeft");
+    await sees("#time-note", /^Before commit:.* 1 created by ann$/);
+    await click("Log off");
+    await sees("#state", "not logged on");
   },
 };
 

@@ -1,4 +1,4 @@
-// Three processes on loopback.
+// One or three processes on loopback.
 
 const { execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
@@ -18,6 +18,14 @@ function start(node, ...flags) {
   processes[node] = spawn(program, line, { ...options, stdio: "ignore" });
 }
 
+/** A cluster of one node, for what does not depend on their number. */
+function startAlone(...flags) {
+  const line = ["--node-id=node1", `--address=${addresses[0]}`, `--peers=${addresses[0]}`, "--replication-factor=1", "--partitions=4",
+    `--bolt-address=127.0.0.1:${PORT + 10}`, ...flags];
+  options.env.KOTOBA_ENDPOINTS = addresses[0];
+  processes[0] = spawn(program, line, { ...options, stdio: "ignore" });
+}
+
 async function kill(node) {
   if (processes[node]?.kill("SIGKILL")) await once(processes[node], "exit");
 }
@@ -29,4 +37,4 @@ async function end() {
   fs.rmSync(directory, { recursive: true });
 }
 
-module.exports = { SPARE_PORT: PORT + 20, addresses, directory, start, kill, command, end };
+module.exports = { SPARE_PORT: PORT + 20, addresses, directory, start, startAlone, kill, command, end };

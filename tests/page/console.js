@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
-const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks } = require("./browser.js");
+const { tab, sees, count, shoot, goTo, press, eventually, open, run, runChecks, statement, writes, slider, drawn, download } = require("./browser.js");
 const cluster = require("./cluster.js");
 
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -13,18 +13,13 @@ const TEAM = `
   UNWIND range(0, 14) AS i MATCH (c:City {name: ['Kyoto', 'Oslo', 'Lima'][i % 3]})
   CREATE (:Person {name: names[i], id: i, born: date({year: 1970 + 2 * i, month: i % 12 + 1, day: 3})})-[:LIVES_IN]->(c);
   MATCH (p:Person), (c:Company) WHERE p.id < 8 AND c.name = ['Acme', 'Globex'][p.id % 2] CREATE (p)-[:WORKS_AT]->(c);
-  MATCH (a:Person), (b:Person) WHERE a.id >= 10 AND b.id = a.id - 4 CREATE (a)-[:KNOWS {since: 2000 + a.id}]->(b);
-  CREATE CONSTRAINT FOR (p:Person) REQUIRE p.name IS UNIQUE; CREATE INDEX FOR (p:Person) ON (p.born)`;
+  MATCH (a:Person), (b:Person) WHERE a.id >= 10 AND b.id = a.id - 4 CREATE (a)-[:KNOWS {since: 2000 + a.id}]->(b)`;
+const SCHEMA = "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.name IS UNIQUE; CREATE INDEX FOR (p:Person) ON (p.born)";
 
-const drawn = (nodes, relationships) =>
-  eventually(async () => assert.deepEqual([await count(".vertex"), await count(".edge")], [nodes, relationships]));
 const scale = async () => Number(/scale\((.*)\)/.exec(await tab.page.locator("#canvas > g").getAttribute("transform"))[1]);
 const captions = () => tab.page.locator("#canvas > g > g:last-child text.shown").allTextContents();
 const fills = () => tab.page.locator(".vertex").evaluateAll((all) => all.map((vertex) => getComputedStyle(vertex).fill));
 const radii = () => tab.page.locator(".vertex").evaluateAll((all) => all.map((vertex) => vertex.r.baseVal.value));
-const statement = () => tab.page.getByLabel("Query", { exact: true });
-const writes = () => tab.page.getByLabel("Allow writes");
-const slider = () => tab.page.getByLabel("History");
 const backToNow = () => tab.page.getByRole("button", { name: "Back to now" }).click();
 
 /** A tab in the text presses that key. */
@@ -35,12 +30,6 @@ async function type(text) {
 async function vertex(caption) {
   const all = await tab.page.locator("#canvas > g > g:last-child text").allTextContents();
   return tab.page.locator(".vertex").nth(all.indexOf(caption));
-}
-
-async function download(format) {
-  const saving = tab.page.waitForEvent("download");
-  await tab.page.getByRole("button", { name: format }).click();
-  return fs.readFileSync(await (await saving).path(), "utf8");
 }
 
 /** Groups of twenty around a hub, and each hub linked to an earlier one. */
@@ -61,7 +50,7 @@ runChecks({
     await open(`http://${cluster.addresses[0]}`);
     await sees("#state", /^serving/);
     await sees("#welcome", "import");
-    cluster.command("query", TEAM);
+    for (const script of [TEAM, SCHEMA]) cluster.command("query", script);
     await tab.page.getByRole("button", { name: "Refresh" }).click();
     await sees("#labels", "City3Company2Person15");
     await sees("#types", "KNOWS5");
@@ -128,10 +117,10 @@ runChecks({
     cluster.command("query", "MATCH (c:Company) DETACH DELETE c");
     await run("MATCH (n) RETURN n");
     await drawn(18, 20);
-    await eventually(async () => assert.equal(await page.getByLabel("History").getAttribute("max"), "2"));
+    await sees("#time-note", /^Now, after commit:.* 10 deleted$/);
     await page.getByLabel("History").press("ArrowLeft");
     await drawn(20, 28);
-    await sees("#time-note", /^\d{4}-.* changes · commit:\S+$/);
+    await sees("#time-note", /^Before commit:\S+ · \d{4}-.* · 10 deleted$/);
     await shoot("history");
     await press("Home");
     await drawn(0, 0);
@@ -164,7 +153,7 @@ runChecks({
     await run("CALL apoc.util.sleep(2000) MATCH (c:City) REMOVE c.seen RETURN count(c) AS cities");
     await slider().press("Home");
     await sees("#rows", "cities3");
-    assert.equal(await page.textContent("#time-note"), "now");
+    assert.match(await page.textContent("#time-note"), /^Now/);
     await writes().uncheck();
   },
 
@@ -198,8 +187,8 @@ runChecks({
     await drafts(2);
     await eventually(async () => {
       await slider().press("End");
-      await press("ArrowLeft");
-      assert.match(await page.textContent("#time-note"), / 2 changes · commit:/);
+      await press("ArrowLeft", "ArrowLeft");
+      assert.match(await page.textContent("#time-note"), /^Before commit:.* · 2 created/);
     });
     const [commit] = /commit:\S+/.exec(await page.textContent("#time-note"));
     await shoot("commit-of-a-stop");
