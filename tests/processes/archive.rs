@@ -270,7 +270,13 @@ async fn a_restore_keeps_the_lineage_of_branches_and_the_ids_of_entities() {
     fs::write(&file, "from,to\na,b\nb,c\n").unwrap();
     nodes
         .cluster
-        .command(&["import", "--database=shop", "--type=TO", file.to_str().unwrap()])
+        .command(&[
+            "import",
+            "--database=shop",
+            "--type=TO",
+            "--missing-nodes=create",
+            file.to_str().unwrap(),
+        ])
         .await
         .success();
     for statement in

@@ -168,7 +168,7 @@ async fn add_in_every_way(
     let file = cluster.path(&format!("edges-{round}.csv"));
     let edges = String::from_iter((0..20).map(|at| format!("r{round}n{at},r{round}n{}\n", at + 1)));
     std::fs::write(&file, format!("from,to\n{edges}")).unwrap();
-    command(&["import", "--type=TO", file.to_str().unwrap()]).await;
+    command(&["import", "--type=TO", "--missing-nodes=create", file.to_str().unwrap()]).await;
     let now = checked_ids(client, database).await;
     assert_eq!(now.len(), ids.len() + 60 + 3 + 41, "round {round}");
     assert!(ids.iter().all(|(element, id)| now[element] == *id), "round {round}");
@@ -226,6 +226,7 @@ async fn an_offline_import_assigns_ids_that_later_writes_do_not_repeat() {
     run(&[
         "import",
         "--type=TO",
+        "--missing-nodes=create",
         "--partitions=2",
         "--to-backup",
         backup.to_str().unwrap(),
