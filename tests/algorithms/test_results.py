@@ -57,7 +57,7 @@ def test_exact_algorithms(db, seed, directed):
         for _, _, target, total, ids, costs, _ in paths:
             assert (ids[-1], total, costs) == (target, distances[1, target], [distances[1, node] for node in ids])
             assert all(map(graph.are_adjacent, ids, ids[1:]))
-    targets = [set(graph.neighbors(node, "out")) for node in range(graph.vcount())]
+    targets = [set(graph.neighbors(node, "out")) - {node} for node in range(graph.vcount())]
     jaccard = {(i, j): len(a & b) / len(a | b) for i, a in enumerate(targets) for j, b in enumerate(targets) if i != j and a & b}
     assert {(a, b): it for a, b, it in stream(db, "nodeSimilarity", topK=99)} == jaccard
     if not directed:

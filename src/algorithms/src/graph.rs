@@ -99,7 +99,7 @@ fn offsets_of(nodes: usize, sources: impl Iterator<Item = Node>, job: &Job) -> R
 #[derive(Clone, Debug)]
 pub struct Graph {
     pub adjacency: Arc<Adjacency>,
-    /// A finite number for each edge. `None`: all are 1.
+    /// A finite number for each edge; degrees and components also take NaN for a missing one. `None`: all are 1.
     pub weights: Option<Arc<Vec<f64>>>,
     /// Each edge is stored in both directions, and so a loop twice.
     pub is_undirected: bool,

@@ -15,7 +15,7 @@ pub enum Metric {
 
 pub struct Options {
     pub metric: Metric,
-    /// Only nodes with such a degree are compared.
+    /// Only nodes with so many [`targets`] are compared.
     pub degrees: RangeInclusive<usize>,
     pub similarity_min: f64,
     /// Results for each node.
@@ -45,7 +45,7 @@ pub(crate) fn top_k(
     best.to_vec()
 }
 
-/// The results of each node. No weight is negative, and of parallel edges the first counts.
+/// The results of each node. No weight is negative.
 pub fn node_similarity(graph: &Graph, options: &Options, job: &Job) -> Result<Vec<Vec<Neighbor>>, Cancelled> {
     let (nodes, vectors) = (graph.node_count(), vectors(graph, options, job)?);
     let overlap = |a: f64, b: f64| if options.metric == Metric::Cosine { a * b } else { a.min(b) };
@@ -84,7 +84,13 @@ pub fn node_similarity(graph: &Graph, options: &Options, job: &Job) -> Result<Ve
     Ok(results)
 }
 
-/// The different targets of the nodes that are compared.
+/// What a node is compared by: its different targets other than itself, each with the weight of the first edge to it.
+pub fn targets(graph: &Graph, node: usize) -> impl Iterator<Item = (usize, f64)> {
+    let mut last = None;
+    graph.edges(node).filter(move |(target, _)| last.replace(*target) != Some(*target) && *target != node)
+}
+
+/// The targets of the nodes that are compared.
 fn vectors(graph: &Graph, options: &Options, job: &Job) -> Result<Graph, Cancelled> {
     let mut adjacency = Adjacency::with_capacity(graph.node_count(), graph.adjacency.edge_count());
     let (mut weights, mut edges, mut work) =
@@ -92,9 +98,9 @@ fn vectors(graph: &Graph, options: &Options, job: &Job) -> Result<Graph, Cancell
     for node in 0..graph.node_count() {
         work.add(graph.degree(node))?;
         edges.clear();
-        if options.degrees.contains(&graph.degree(node)) {
-            edges.extend(graph.edges(node));
-            edges.dedup_by_key(|edge| edge.0);
+        edges.extend(targets(graph, node));
+        if !options.degrees.contains(&edges.len()) {
+            edges.clear();
         }
         adjacency.push(edges.iter().map(|edge| edge.0 as Node));
         if let Some(weights) = &mut weights {
@@ -104,17 +110,18 @@ fn vectors(graph: &Graph, options: &Options, job: &Job) -> Result<Graph, Cancell
     Ok(Graph { adjacency: adjacency.into(), weights: weights.map(Arc::new), is_undirected: false })
 }
 
-/// 0 if a vector has no length.
-pub fn cosine(a: &[f64], b: &[f64]) -> f64 {
+/// `None` if a vector has no length.
+pub fn cosine(a: &[f64], b: &[f64]) -> Option<f64> {
     cosine_of(a.iter().copied().zip(b.iter().copied()))
 }
 
-fn cosine_of(pairs: impl Iterator<Item = (f64, f64)>) -> f64 {
+fn cosine_of(pairs: impl Iterator<Item = (f64, f64)>) -> Option<f64> {
     let [dot, a, b] = pairs.fold([0.0; 3], |[dot, aa, bb], (a, b)| [dot + a * b, aa + a * a, bb + b * b]);
-    if dot == 0.0 { 0.0 } else { dot / (a * b).sqrt() }
+    (a * b != 0.0).then(|| dot / (a * b).sqrt())
 }
 
-pub fn pearson(a: &[f64], b: &[f64]) -> f64 {
+/// `None` if a vector is constant.
+pub fn pearson(a: &[f64], b: &[f64]) -> Option<f64> {
     let [mean_a, mean_b] = [a, b].map(|vector| vector.iter().sum::<f64>() / vector.len() as f64);
     cosine_of(a.iter().zip(b).map(|(a, b)| (a - mean_a, b - mean_b)))
 }

@@ -40,7 +40,7 @@ impl Binder<'_> {
     }
 
     /// Binds a built-in expression, which sees only some named values.
-    fn expand(&mut self, text: &str, values: Vec<(&str, Expr)>) -> Result<Expr, Error> {
+    pub(super) fn expand(&mut self, text: &str, values: Vec<(&str, Expr)>) -> Result<Expr, Error> {
         let Body::Query(query) = parser::parse(&format!("RETURN {text}"))?.body else {
             unreachable!("it is a query")
         };
@@ -73,7 +73,7 @@ impl Binder<'_> {
         for (index, (value, kind)) in arguments.into_iter().enumerate() {
             row.push(match index {
                 1 | 2 if kind.kind == Kind::NODE => self.expand("id(node)", vec![("node", value)])?,
-                1 | 2 => self.expand("internal.nodeId(node)", vec![("node", value)])?,
+                1 | 2 => self.expand("internal.projectedId(node)", vec![("node", value)])?,
                 _ => value,
             });
         }

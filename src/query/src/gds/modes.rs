@@ -57,6 +57,9 @@ pub(super) async fn run(call: Call<'_>, session: &mut DynContext<'_>) -> Answer 
         return call.one_row(&resolver::append(name, request.job.owner.as_deref(), step, session).await?);
     }
     let cached = resolver::open(name, request.job.owner.as_deref(), session).await?;
+    if request.mode == Mode::Write {
+        cached.graph.check_writable()?;
+    }
     let Outcome { view, output, mut fields, job, memory } =
         request.compute(&cached.graph, &mut stopwatch, session)?;
     if request.mode == Mode::Stream {
@@ -277,10 +280,12 @@ impl Request {
                 let rows = Box::new(
                     nodes.map(|node| vec![Value::Integer(view.id(node)), values.stored().get(node)]),
                 );
-                return Ok((
-                    "nodePropertiesWritten",
-                    count(write_back::properties(&self.property, rows, session).await?),
-                ));
+                let written = if values.seed_property.as_ref() == Some(&self.property) {
+                    write_back::changed_properties(&self.property, rows, session).await?
+                } else {
+                    write_back::properties(&self.property, rows, session).await?
+                };
+                return Ok(("nodePropertiesWritten", count(written)));
             }
             Output::Similarities(pairs) => Box::new(
                 pairs

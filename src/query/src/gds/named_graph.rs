@@ -33,6 +33,8 @@ pub(super) struct NamedGraph {
     pub(super) labels: BTreeMap<Name, Arc<Vec<Node>>>,
     pub(super) properties: BTreeMap<Name, NodeProperty>,
     pub(super) types: BTreeMap<Name, Relationships>,
+    /// It was projected from integers, which need not be the ids of nodes.
+    pub(super) has_arbitrary_ids: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -73,6 +75,17 @@ impl NamedGraph {
             own.properties.values().for_each(|values| hash_floats(values, &mut hasher));
         }
         hasher.finish()
+    }
+
+    /// Refuses to write by ids that could name unrelated nodes, or none.
+    pub(super) fn check_writable(&self) -> Result<(), Error> {
+        if self.has_arbitrary_ids {
+            return Err(failed(
+                "The named graph was projected from integers, so it cannot be written to the database: pass the nodes \
+                 themselves to gds.graph.project(), or stream the result and SET it by your keys",
+            ));
+        }
+        Ok(())
     }
 
     pub(super) fn property(&self, name: &str) -> Result<&NodeProperty, Error> {

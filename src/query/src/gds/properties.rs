@@ -44,7 +44,11 @@ async fn open(
         options.count("writeConcurrency", job.threads, 1..)?;
     }
     let configuration = options.finish()?;
-    Ok((resolver::open(call.text(0)?, job.owner.as_deref(), session).await?, configuration))
+    let cached = resolver::open(call.text(0)?, job.owner.as_deref(), session).await?;
+    if call.procedure.writes() {
+        cached.graph.check_writable()?;
+    }
+    Ok((cached, configuration))
 }
 
 /// The nodes of some labels that have all of some properties. `*` stands for the labels that do.

@@ -21,6 +21,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Weights {
     None,
+    /// Any, or none: the algorithm only asks whether a weight is above some bound, which a missing one is not.
+    Optional,
     Any,
     NotNegative,
     Positive,
@@ -77,12 +79,15 @@ impl View {
         /// Sums and products of such weights stay finite.
         const WEIGHT_MAX: f64 = 1e100;
         let (lowest, wanted) = match allowed {
-            Weights::None | Weights::Any => (-WEIGHT_MAX, "from -1e100"),
+            Weights::None | Weights::Optional | Weights::Any => (-WEIGHT_MAX, "from -1e100"),
             Weights::NotNegative => (0.0, "from 0"),
             Weights::Positive => (f64::MIN_POSITIVE, "above 0"),
         };
         let Some(weights) = &self.graph.weights else { return Ok(()) };
-        let Some(index) = weights.iter().position(|weight| !(lowest..=WEIGHT_MAX).contains(weight)) else {
+        let is_allowed = |weight: &f64| {
+            (lowest..=WEIGHT_MAX).contains(weight) || weight.is_nan() && allowed == Weights::Optional
+        };
+        let Some(index) = weights.iter().position(|weight| !is_allowed(weight)) else {
             return Ok(());
         };
         let [source, target] = self.graph.adjacency.edge(index).map(|node| self.id(node as usize));

@@ -20,6 +20,18 @@ pub(super) async fn properties(
     write(&format!("MATCH (n) WHERE id(n) = row[0] SET n.{} = row[1]", Identifier(key)), rows, session).await
 }
 
+/// The same, for the nodes that have another value. It compares with the database: a projected seed may be stale, renamed or a default.
+pub(super) async fn changed_properties(
+    key: &str,
+    rows: Input<'_>,
+    session: &mut DynContext<'_>,
+) -> Result<usize, Error> {
+    let property = format!("n.{}", Identifier(key));
+    let differs = format!("coalesce({property} <> row[1], true)");
+    write(&format!("MATCH (n) WHERE id(n) = row[0] AND {differs} SET {property} = row[1]"), rows, session)
+        .await
+}
+
 /// A row has the ids of a source and a target, and a map of properties.
 pub(super) async fn relationships(
     kind: &str,

@@ -45,6 +45,12 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "",
         "coalesce(id(CASE WHEN node IS :: NODE THEN node END), node)",
     ),
+    // An integer becomes a list, which marks it as the application's own key.
+    Function::cypher(
+        "internal.projectedId(node)",
+        "",
+        "coalesce(id(CASE WHEN node IS :: NODE THEN node END), CASE WHEN node IS NOT NULL THEN [node] END)",
+    ),
     Function::new("gds.util.NaN()", "the constant", |_, _| Ok(Value::Float(f64::NAN))),
     Function::new("gds.util.infinity()", "the constant", |_, _| Ok(Value::Float(f64::INFINITY))),
     Function::new("gds.util.isFinite(x)", "false for null, NaN and infinities", |a, _| {
@@ -55,8 +61,12 @@ pub(super) const FUNCTIONS: &[Function] = &[
         Ok(Value::Boolean(!is_finite(&a[0])))
     })
     .with_null(),
-    Function::new("gds.similarity.cosine(a, b)", OF_VECTORS, |a, _| of_vectors(a, similarity::cosine)),
-    Function::new("gds.similarity.pearson(a, b)", OF_VECTORS, |a, _| of_vectors(a, similarity::pearson)),
+    Function::new("gds.similarity.cosine(a, b)", OF_VECTORS, |a, _| {
+        of_vectors(a, |a, b| similarity::cosine(a, b).unwrap_or(0.0))
+    }),
+    Function::new("gds.similarity.pearson(a, b)", OF_VECTORS, |a, _| {
+        of_vectors(a, |a, b| similarity::pearson(a, b).unwrap_or(0.0))
+    }),
     Function::new("gds.similarity.euclideanDistance(a, b)", OF_VECTORS, |a, _| {
         of_vectors(a, similarity::euclidean_distance)
     }),

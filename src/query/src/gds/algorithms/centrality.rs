@@ -22,7 +22,7 @@ const DEGREE: Algorithm = Algorithm {
     name: "degree",
     description: "The number of a node's relationships, or the sum of their positive weights.",
     product: Product::NodeProperty,
-    weights: Weights::Any,
+    weights: Weights::Optional,
     stream_columns: "nodeId :: INTEGER, score :: FLOAT",
     stats_columns: "centralityDistribution :: MAP,",
     configure: degree,
@@ -32,6 +32,7 @@ pub(super) const ALGORITHMS: &[Algorithm] = &[
     Algorithm {
         name: "pageRank",
         description: "PageRank, not normalised: a node without incoming relationships has 1 - dampingFactor.",
+        weights: Weights::Any,
         stats_columns: "ranIterations :: INTEGER, didConverge :: BOOLEAN, centralityDistribution :: MAP,",
         configure: page_rank,
         ..DEGREE

@@ -27,7 +27,7 @@ const WCC: Algorithm = Algorithm {
     name: "wcc",
     description: "Weakly connected components.",
     product: Product::NodeProperty,
-    weights: Weights::Any,
+    weights: Weights::Optional,
     stream_columns: "nodeId :: INTEGER, componentId :: INTEGER",
     stats_columns: "componentCount :: INTEGER, componentDistribution :: MAP,",
     configure: wcc,
@@ -65,6 +65,7 @@ pub(super) const ALGORITHMS: &[Algorithm] = &[
     Algorithm {
         name: "labelPropagation",
         description: "Communities in which each node has the label of most of its targets.",
+        weights: Weights::Any,
         stream_columns: "nodeId :: INTEGER, communityId :: INTEGER",
         stats_columns: "ranIterations :: INTEGER, didConverge :: BOOLEAN, communityCount :: INTEGER, communityDistribution :: MAP,",
         configure: label_propagation,
@@ -284,6 +285,7 @@ impl Naming {
             Output::Nodes(NodeValues {
                 columns: [Column::Integers(ids)].into_iter().chain(all).collect(),
                 included,
+                seed_property: self.seed_property.clone(),
             }),
             fields,
         )

@@ -153,10 +153,12 @@ pub(super) struct NodeValues {
     pub(super) columns: Vec<Column>,
     /// Which nodes `stream` and `write` include. Empty: all.
     pub(super) included: Vec<bool>,
+    /// The property that the result began from. Writing to it leaves out the nodes that keep their value.
+    pub(super) seed_property: Option<Name>,
 }
 
 impl From<Column> for Output {
     fn from(column: Column) -> Self {
-        Self::Nodes(NodeValues { columns: vec![column], included: Vec::new() })
+        Self::Nodes(NodeValues { columns: vec![column], included: Vec::new(), seed_property: None })
     }
 }

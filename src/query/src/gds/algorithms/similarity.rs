@@ -23,7 +23,7 @@ use crate::{
     procedures::{
         handler::Fields,
         options::Options,
-        values::{as_integer, count, failed, items_of},
+        values::{as_float, as_integer, count, failed, items_of},
     },
 };
 
@@ -86,8 +86,9 @@ fn node_similarity(options: &mut Options<'_>, call: Invocation) -> Result<Kernel
                 pairs.sort_by(|a, b| if takes_lowest { a.1.total_cmp(&b.1) } else { b.1.total_cmp(&a.1) });
                 pairs.truncate(total);
             }
-            let compared =
-                (0..view.nodes.len()).filter(|node| degrees.contains(&view.graph.degree(*node))).count();
+            let compared = (0..view.nodes.len())
+                .filter(|node| degrees.contains(&similarity::targets(&view.graph, *node).count()))
+                .count();
             Ok(finish(pairs, vec![("nodesCompared", count(compared))], call))
         },
     ))
@@ -166,7 +167,7 @@ fn metrics(given: &Value) -> Option<BTreeMap<Name, String>> {
     Some(metrics).filter(|metrics| !metrics.is_empty())
 }
 
-/// The similarity of two nodes in one property, from 0 to 1.
+/// The similarity of two nodes in one property, from 0 to 1. It is 0 where it is undefined.
 type Measure = Box<dyn Fn(usize, usize) -> f64 + Sync>;
 
 fn measure(view: &View, key: &str, metric: &str, job: &Job) -> Result<Measure, Error> {
@@ -181,11 +182,21 @@ fn measure(view: &View, key: &str, metric: &str, job: &Job) -> Result<Measure, E
             let metric = if metric == "OVERLAP" { Metric::Overlap } else { Metric::Jaccard };
             return Ok(Box::new(move |a, b| metric.of_sets(&sets[a], &sets[b])));
         }
-        (Column::FloatLists(_), "DEFAULT" | "COSINE") => |a, b| similarity::cosine(a, b).midpoint(1.0),
-        (Column::FloatLists(_), "PEARSON") => |a, b| similarity::pearson(a, b).midpoint(1.0),
-        (Column::FloatLists(_), "EUCLIDEAN") | (Column::Integers(_) | Column::Floats(_), "DEFAULT") => {
-            |a, b| 1.0 / (1.0 + similarity::euclidean_distance(a, b))
+        (Column::Integers(_) | Column::Floats(_), "DEFAULT") => {
+            let numbers = view.values(key, "a number", job, |value| {
+                Some(as_float(value).filter(|number| number.is_finite()))
+            })?;
+            return Ok(Box::new(move |a, b| {
+                numbers[a].zip(numbers[b]).map_or(0.0, |(a, b)| 1.0 / (1.0 + (a - b).abs()))
+            }));
         }
+        (Column::FloatLists(_), "DEFAULT" | "COSINE") => {
+            |a, b| similarity::cosine(a, b).map_or(0.0, |cosine| cosine.midpoint(1.0))
+        }
+        (Column::FloatLists(_), "PEARSON") => {
+            |a, b| similarity::pearson(a, b).map_or(0.0, |correlation| correlation.midpoint(1.0))
+        }
+        (Column::FloatLists(_), "EUCLIDEAN") => |a, b| 1.0 / (1.0 + similarity::euclidean_distance(a, b)),
         _ => {
             return Err(failed(format!(
                 "The metric {} does not suit '{}': JACCARD and OVERLAP take lists of integers, and COSINE, EUCLIDEAN and PEARSON of floats",

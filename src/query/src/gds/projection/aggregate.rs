@@ -110,10 +110,12 @@ fn build(
     options.names("inverseIndexedRelationshipTypes", &[])?;
     options.set("query", session.run.named_graphs.text.clone().map_or(Value::Null, Value::String));
     let (configuration, meter, mut builder) = (options.finish()?, &session.run.meter, Builder::default());
+    let mut has_arbitrary_ids = false;
     for row in decode(bytes) {
         meter.tick(32)?;
         match items_of(&row) {
             [Value::String(own), source, target, data, _] if own == name => {
+                has_arbitrary_ids |= [source, target].iter().any(|end| matches!(end, Value::List(_)));
                 add_row(&mut builder, [source, target], data, &undirected)?;
             }
             _ => {
@@ -124,7 +126,7 @@ fn build(
         }
         builder.charge(meter)?;
     }
-    let graph = builder.finish(&job, meter)?;
+    let graph = NamedGraph { has_arbitrary_ids, ..builder.finish(&job, meter)? };
     // After an erasure a type may be gone.
     let is_new = session.run.named_graphs.rebuilding.is_none();
     match undirected.iter().find(|kind| is_new && &***kind != "*" && !graph.types.contains_key(*kind)) {
@@ -166,16 +168,21 @@ fn add_row(
         (node, true) => add_contents(builder, node, labels, entries(properties)?.iter()).map(|()| node),
         (node, false) => Ok(node),
     };
-    let source = add_node(node_id(source, "the source")?, source_labels, source_properties)?;
+    let source = add_node(end_id(source, "the source")?, source_labels, source_properties)?;
     if *target == Value::Null {
         return Ok(());
     }
     let (target, kind) =
-        (add_node(node_id(target, "the target")?, target_labels, target_properties)?, type_name(kind)?);
+        (add_node(end_id(target, "the target")?, target_labels, target_properties)?, type_name(kind)?);
     let own = builder.of_type(&kind);
     own.is_undirected = undirected.iter().any(|named| &**named == "*" || *named == kind);
     own.add([source, target]);
     entries(properties)?.iter().try_for_each(|(key, value)| own.set(key, value))
+}
+
+/// The id of a node, or the integer that `internal.projectedId` has put into a list.
+fn end_id(end: &Value, place: &str) -> Result<i64, Error> {
+    node_id(items_of(end).first().unwrap_or(end), place)
 }
 
 fn entries(value: &Value) -> Result<&Map, Error> {
