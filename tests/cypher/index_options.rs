@@ -1,4 +1,4 @@
-//! An option of an index or constraint is applied, refused, or reported as having no effect.
+//! The options in Neo4j's dumps are accepted. `options.feature` has those that are refused.
 
 use crate::memory::{Conditions, Database};
 
@@ -9,12 +9,17 @@ fn each_one_without_effect_has_a_warning() {
     for (rule, options, warnings) in [
         (vector, "indexconfig: {`vector.dimensions`: 3, `vector.hnsw.m`: null}", 0),
         (vector, "indexConfig: {`vector.hnsw.m`: 32, `vector.quantization.enabled`: true}", 2),
-        (vector, "indexConfg: {`vector.dimensions`: 3}", 1),
+        (vector, "indexProvider: 'vector-2.0', indexConfig: {`vector.quantization.type`: 'BINARY'}", 2),
+        (vector, "indexConfig: {`vector.default_search_expansion_factor`: 3.0}", 1),
         (text, "indexConfig: {`fulltext.eventually_consistent`: false}", 0),
         (text, "indexConfig: {`fulltext.eventually_consistent`: true}", 1),
         ("POINT INDEX FOR (n:A) ON (n.p)", "indexConfig: {`spatial.cartesian.min`: [0.0, 0.0]}", 1),
         (range, "indexConfig: {}", 0),
-        (range, "indexConfig: {`vector.dimensions`: 3}", 1),
+        (
+            range,
+            "indexProvider: 'native-btree-1.0', indexConfig: {`spatial.wgs-84-3d.max`: [1.0, 1.0, 1.0]}",
+            2,
+        ),
         (unique, "indexProvider: 'range-1.0'", 1),
     ] {
         let statement = format!("CREATE {rule} OPTIONS {{{options}}}");

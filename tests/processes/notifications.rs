@@ -60,6 +60,8 @@ async fn notifications_name_what_is_unknown_and_obey_the_filters() {
     ] {
         assert_eq!(codes(&mut driver, both, &[filter]), expected);
     }
+    let refusal = driver.run(both, &[("notifications_minimum_severity", text("ERROR"))]).unwrap_err();
+    assert!(format!("{refusal:?}").contains("OFF, WARNING or INFORMATION"), "{refusal:?}");
     let printed =
         cluster.command(&["query", "MATCH (p)\nMATCH (Wave:Wave) RETURN p", "--output=json"]).await.success();
     assert!(printed.stderr.starts_with("warning (line 2, column 13): One of the labels"), "{printed:?}");

@@ -220,6 +220,12 @@ impl Extra {
 
     fn notifications(&mut self, defaults: &NotificationFilter) -> Result<NotificationFilter, Failure> {
         let minimum_severity = self.text("notifications_minimum_severity")?;
+        if minimum_severity
+            .as_deref()
+            .is_some_and(|severity| !["OFF", "WARNING", "INFORMATION"].contains(&severity))
+        {
+            return Err(invalid("'notifications_minimum_severity' must be OFF, WARNING or INFORMATION."));
+        }
         let disabled_categories = match self.take("notifications_disabled_categories") {
             None => defaults.disabled_categories.clone(),
             Some(categories) => texts("notifications_disabled_categories", categories)?,

@@ -34,6 +34,7 @@ mod fragment;
 #[doc(hidden)]
 pub mod gds;
 mod graph;
+mod index_options;
 mod literal;
 mod memory;
 mod meter;

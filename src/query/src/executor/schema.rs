@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::{DynContext, Output, Stage};
 use crate::{
-    EntityKind, Error, Index, Notification, SchemaChange, SearchIndex, Severity, Value,
+    EntityKind, Error, Index, SchemaChange, SearchIndex, Value,
     eval::{Values, evaluate, kind_name},
-    excerpt::excerpt,
+    index_options::IndexOptions,
     plan::Expr,
     schema_command::{SchemaAction, SchemaCommand},
 };
@@ -36,7 +36,9 @@ impl Stage {
                 )));
             }
         };
-        let mut ignored = ignored_options(&command.action, options.as_ref());
+        let search_kind =
+            if let SchemaAction::CreateSearch(index) = &command.action { Some(index.kind) } else { None };
+        let options = IndexOptions::read(search_kind, options.as_ref())?;
         let is_changed = match &command.action {
             SchemaAction::Create(kind, index) => {
                 let change = SchemaChange::Create { index: Index { name, ..index.clone() }, if_missing };
@@ -46,17 +48,14 @@ impl Stage {
                 }
             }
             SchemaAction::CreateSearch(index) => {
-                let kind = index.kind.configured(options.as_ref(), &mut ignored)?;
-                let index = SearchIndex { name, kind, ..index.clone() };
+                let index = SearchIndex { name, kind: options.kind.unwrap_or(index.kind), ..index.clone() };
                 session.graph.create_search_index(index, if_missing).await?
             }
             SchemaAction::Drop { is_constraint } => {
                 session.drop_rule(name, *is_constraint, command.is_conditional).await?
             }
         };
-        for key in ignored {
-            session.run.notify(ignored_option_warning(key));
-        }
+        options.warnings().for_each(|warning| session.run.notify(warning));
         let counters = &mut session.run.counters;
         *match (&command.action, command.action.is_of_constraint()) {
             (SchemaAction::Drop { .. }, false) => &mut counters.indexes_removed,
@@ -65,29 +64,6 @@ impl Stage {
             (_, true) => &mut counters.constraints_added,
         } += u64::from(is_changed);
         Ok(Output::Rows(Vec::new()))
-    }
-}
-
-/// The keys of `OPTIONS` that ask for something which the command does not apply.
-fn ignored_options<'a>(action: &SchemaAction, options: Option<&'a Value>) -> Vec<&'a str> {
-    let Some(Value::Map(options)) = options else { return Vec::new() };
-    let is_ignored = |key: &str, value: &Value| match value {
-        Value::Null => false,
-        Value::Map(config) if config.is_empty() => false,
-        _ => !(matches!(action, SchemaAction::CreateSearch(_)) && key.eq_ignore_ascii_case("indexConfig")),
-    };
-    options.iter().filter(|(key, value)| is_ignored(key, value)).map(|(key, _)| &**key).collect()
-}
-
-/// Released programs accept these options, so they cannot be refused.
-fn ignored_option_warning(key: &str) -> Notification {
-    Notification {
-        code: "Kotoba.ClientNotification.Schema.IgnoredOption".into(),
-        title: "An index or constraint was given an option without effect.".into(),
-        description: format!("The option {} has no effect here: leave it out", excerpt(key)).into(),
-        severity: Severity::Warning,
-        category: "UNRECOGNIZED".into(),
-        position: None,
     }
 }
 

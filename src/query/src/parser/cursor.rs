@@ -69,7 +69,7 @@ pub(super) struct Cursor<'a> {
 impl Cursor<'_> {
     fn statement(&mut self) -> Result<Statement, Error> {
         if self.eat_word("CYPHER") {
-            self.options()?;
+            self.query_options()?;
         }
         let mode = match () {
             () if self.eat_word("EXPLAIN") => Mode::Explain,
@@ -77,7 +77,7 @@ impl Cursor<'_> {
             () => Mode::Run,
         };
         if mode != Mode::Run && self.eat_word("CYPHER") {
-            self.options()?;
+            self.query_options()?;
         }
         self.begin_part();
         self.eat_word("USE").then(|| self.used_database()).transpose()?;
@@ -154,18 +154,6 @@ impl Cursor<'_> {
                 _ => None,
             });
         BTreeSet::from_iter(names).into_iter().cloned().collect()
-    }
-
-    /// `CYPHER 5 runtime=slotted`: Neo4j's choice of language and planner, which tools send along.
-    fn options(&mut self) -> Result<(), Error> {
-        if matches!(self.peek(), Token::Integer(_) | Token::Float(_)) {
-            self.at += 1;
-        }
-        while matches!(self.peek(), Token::Word(_)) && *self.peek_at(1) == Token::Symbol("=") {
-            self.at += 2;
-            self.name("a value")?;
-        }
-        Ok(())
     }
 
     pub(super) fn peek(&self) -> &Token {

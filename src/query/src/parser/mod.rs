@@ -15,6 +15,7 @@ mod load_csv;
 mod patterns;
 mod predicates;
 mod primary;
+mod query_options;
 mod schema;
 mod show;
 mod special_forms;

@@ -8,7 +8,7 @@ use super::{
 use crate::{Value, executor::DynContext};
 
 /// The options under their newer names, with null for an empty filter.
-pub(super) async fn meta_options(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn meta_options(call: Call<'_>, _: &mut DynContext<'_>) -> Answer {
     let mut options = Options::of_apoc("apoc.meta", &call.arguments[0])?;
     for (older, key) in [
         ("labels", "includeLabels"),
@@ -24,7 +24,7 @@ pub(super) async fn meta_options(call: Call<'_>, session: &mut DynContext<'_>) -
     options.boolean("addRelationshipsBetweenNodes", true)?;
     // These allow an approximate answer, and get the exact one.
     for key in ["sample", "maxRels"] {
-        options.value(key);
+        options.integer(key, -1)?;
     }
-    rows([vec![options.finish_with_warning(&mut session.run)]])
+    rows([vec![options.finish()?]])
 }

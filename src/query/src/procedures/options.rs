@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::values::{as_float, as_integer, failed, items_of, list, text};
-use crate::{Error, Map, Notification, Severity, Value, excerpt, executor::Run, show};
+use crate::{Error, Map, Value, excerpt, show};
 
 /// Null counts as absent.
 pub(crate) struct Options<'a> {
@@ -184,22 +184,6 @@ impl<'a> Options<'a> {
         })?;
         self.set(key, only);
         Ok(())
-    }
-
-    /// Like [`Self::finish`] for a procedure that was released without the check, as APOC has none: an unknown key is a warning.
-    pub(crate) fn finish_with_warning(self, run: &mut Run) -> Value {
-        let effective = Value::Map(self.effective.clone().into());
-        if let Err(error) = self.finish() {
-            run.notify(Notification {
-                code: "Kotoba.ClientNotification.Procedure.UnknownOption".into(),
-                title: "A procedure was given an option that it does not have.".into(),
-                description: error.message.into(),
-                severity: Severity::Warning,
-                category: "UNRECOGNIZED".into(),
-                position: None,
-            });
-        }
-        effective
     }
 
     /// The options that are in effect.

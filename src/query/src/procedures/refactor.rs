@@ -20,7 +20,7 @@ pub(crate) const FUNCTIONS: &[Function] =
 const ANY_KEY: &str = ".*";
 
 /// The options with their defaults. `properties` is null, or a map from patterns of keys to policies.
-pub(super) async fn merge_options(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn merge_options(call: Call<'_>, _: &mut DynContext<'_>) -> Answer {
     let mut options = Options::of_apoc("apoc.refactor.mergeNodes", &call.arguments[0])?;
     for (key, default) in [
         ("mergeRels", false),
@@ -40,7 +40,7 @@ pub(super) async fn merge_options(call: Call<'_>, session: &mut DynContext<'_>) 
         },
     )?;
     options.set("properties", policies.unwrap_or(Value::Null));
-    rows([vec![options.finish_with_warning(&mut session.run)]])
+    rows([vec![options.finish()?]])
 }
 
 /// What to set on a target for the properties of a source.

@@ -95,7 +95,7 @@ impl Analyzer {
     }
 
     /// The analyzer that the value of an option names.
-    pub(super) fn from_option(option: &str, value: &Value) -> Result<Self, Error> {
+    pub(crate) fn from_option(option: &str, value: &Value) -> Result<Self, Error> {
         let name = if let Value::String(name) = value { name } else { "" };
         Self::all().find(|analyzer| analyzer.name() == name).ok_or_else(|| {
             let names = Vec::from_iter(Self::all().map(Self::name)).join(", ");

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Analyzer, Similarity};
-use crate::{EntityKind, Error, Failure, Index, Map, SchemaChange, Value, eval::show, excerpt::excerpt};
-
-const DIMENSIONS_MAX: u16 = 4096;
+use crate::{EntityKind, Failure, Index, Map, SchemaChange, Value};
 
 /// An index that is no range index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,85 +98,6 @@ impl SearchKind {
             Self::Text => "TEXT",
             Self::Point => "POINT",
         }
-    }
-
-    /// Applies the `indexConfig` of a command's `OPTIONS`. The keys that tune Neo4j's storage are added to `ignored`.
-    pub(crate) fn configured<'a>(
-        mut self,
-        options: Option<&'a Value>,
-        ignored: &mut Vec<&'a str>,
-    ) -> Result<Self, Error> {
-        let config = match options {
-            None => return Ok(self),
-            Some(Value::Map(options)) => options
-                .iter()
-                .find(|(key, _)| key.eq_ignore_ascii_case("indexConfig"))
-                .map(|(_, value)| value),
-            other => other,
-        };
-        let config = match config {
-            None => return Ok(self),
-            Some(Value::Map(config)) => config,
-            Some(_) => {
-                return Err(Error::type_mismatch(
-                    "The options of an index are a map, like {indexConfig: {..}}",
-                ));
-            }
-        };
-        for (key, value) in config.iter().filter(|(_, value)| **value != Value::Null) {
-            let text = if let Value::String(text) = value { text } else { "" };
-            let refusal = |valid: &str| {
-                Error::argument(format!(
-                    "The option {} is {valid}, not {}",
-                    excerpt(key),
-                    excerpt(&show(value))
-                ))
-            };
-            match (&mut self, key.to_lowercase().as_str()) {
-                (Self::FullText(analyzer), "fulltext.analyzer") => {
-                    *analyzer = Analyzer::from_option(key, value)?;
-                }
-                (Self::Vector { similarity, .. }, "vector.similarity_function") => {
-                    let named = [Similarity::Cosine, Similarity::Euclidean]
-                        .into_iter()
-                        .find(|known| known.name().eq_ignore_ascii_case(text));
-                    *similarity = named.ok_or_else(|| refusal("'cosine' or 'euclidean'"))?;
-                }
-                (Self::Vector { dimensions, .. }, "vector.dimensions") => {
-                    let count =
-                        if let Value::Integer(count) = value { u16::try_from(*count).ok() } else { None };
-                    let count = count.filter(|count| (1..=DIMENSIONS_MAX).contains(count));
-                    *dimensions = Some(
-                        count
-                            .ok_or_else(|| refusal(&format!("a whole number from 1 to {DIMENSIONS_MAX}")))?,
-                    );
-                }
-                (Self::Vector { is_approximate, .. }, "vector.approximate") => {
-                    let Value::Boolean(wanted) = value else { return Err(refusal("true or false")) };
-                    *is_approximate = *wanted;
-                }
-                (_, "fulltext.eventually_consistent") if *value == Value::Boolean(false) => {}
-                (_, "fulltext.eventually_consistent") => ignored.push(key),
-                (_, name)
-                    if ["vector.hnsw.", "vector.quantization.", "spatial."]
-                        .iter()
-                        .any(|prefix| name.starts_with(prefix)) =>
-                {
-                    ignored.push(key);
-                }
-                _ => {
-                    return Err(Error::argument(format!(
-                        "A {} index has no option {}: leave it out",
-                        self.name(),
-                        excerpt(key)
-                    )));
-                }
-            }
-        }
-        if let Self::Vector { dimensions: None, is_approximate: true, .. } = self {
-            return Err(Error::argument("An approximate index needs the option vector.dimensions: add it"));
-        }
-        Ok(self)
     }
 
     /// Its `indexConfig`.

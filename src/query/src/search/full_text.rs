@@ -70,6 +70,16 @@ impl TextCursor {
             Value::Map(options) => options.get(name).filter(|value| **value != Value::Null),
             _ => None,
         };
+        if let Value::Map(options) = &arguments[2]
+            && let Some(unknown) = options
+                .keys()
+                .find(|key| !["skip", "limit", "analyzer"].contains(&&***key) && option(key).is_some())
+        {
+            return Err(Error::argument(format!(
+                "A full-text search does not take the option {}: it takes skip, limit and analyzer",
+                crate::excerpt(unknown)
+            )));
+        }
         let count = |name: &str, default| option(name).map_or(Ok(default), |count| count_of(count, name));
         let query_analyzer =
             option("analyzer").map_or(Ok(analyzer), |name| Analyzer::from_option("analyzer", name))?;

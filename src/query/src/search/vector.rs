@@ -27,7 +27,7 @@ pub enum Similarity {
 }
 
 impl Similarity {
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Cosine => "COSINE",
             Self::Euclidean => "EUCLIDEAN",

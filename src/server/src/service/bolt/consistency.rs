@@ -16,9 +16,21 @@ const INVALID_ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";
 const CATEGORY: &str = "GENERIC";
 /// Precedes the timestamp of a bookmark that includes its own commit. Earlier ones have their transaction's start timestamp.
 const INCLUSIVE: &str = "c";
+/// Drivers add `address` themselves. `policy` and `region` choose among Neo4j's servers, which changes no result.
+const URL_KEYS: &[&str] = &["consistency", "max_staleness_ms", "zone", "address", "policy", "region"];
+const METADATA_KEYS: &[&str] = &["consistency", "max_staleness_ms", "as_of"];
 
 /// Applies the parameters of a URL, or with the prefix `kotoba.` a transaction's metadata.
 pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Result<QueryOptions, Failure> {
+    let (place, known) =
+        if prefix.is_empty() { ("the URL", URL_KEYS) } else { ("the transaction's metadata", METADATA_KEYS) };
+    let refusal = |what: &str| Failure { code: INVALID_ARGUMENT, message: format!("In {place}, {what}.") };
+    if let Some(key) =
+        entries.keys().find(|key| key.strip_prefix(prefix).is_some_and(|name| !known.contains(&name)))
+    {
+        let known = Vec::from_iter(known.iter().map(|name| format!("{prefix}{name}"))).join(", ");
+        return Err(refusal(&format!("'{key:.100}' is no option: use one of {known}")));
+    }
     let text = |name: &str| {
         let (_, value) = entries.iter().find(|(key, _)| key.strip_prefix(prefix) == Some(name))?;
         Some(match value {
@@ -29,10 +41,9 @@ pub(super) fn choose(options: QueryOptions, entries: &Map, prefix: &str) -> Resu
             _ => "neither a string nor a number".to_owned(),
         })
     };
-    options.with(text("consistency").as_deref(), text("max_staleness_ms").as_deref()).map_err(|error| {
-        let place = if prefix.is_empty() { "the URL" } else { "the transaction's metadata" };
-        Failure { code: INVALID_ARGUMENT, message: format!("In {place}, {}.", error.what()) }
-    })
+    options
+        .with(text("consistency").as_deref(), text("max_staleness_ms").as_deref())
+        .map_err(|error| refusal(&error.what()))
 }
 
 /// Adds a client's bookmarks for a cluster's database. One that may not include its commit makes a session read strong, and so does one from
@@ -124,6 +135,10 @@ mod tests {
             metadata("kotoba.max_staleness_ms", Value::Float(20.0)).unwrap().max_staleness,
             Some(Duration::from_millis(20))
         );
+        assert_eq!(metadata("kotoba.as_of", text("7")), Ok(url));
+        assert!(metadata("kotoba.asof", text("7")).unwrap_err().message.contains("kotoba.as_of"));
+        let misspelt = choose(url, &map(&[("max_staleness", text("5"))]), "");
+        assert!(misspelt.unwrap_err().message.contains("'max_staleness' is no option"));
         assert!(
             metadata("kotoba.consistency", text("weak"))
                 .unwrap_err()
