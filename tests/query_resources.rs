@@ -82,6 +82,28 @@ fn oversized_statements_are_refused_near_the_limit() {
 }
 
 #[test]
+fn a_hop_without_a_type_does_not_pay_for_every_type() {
+    let _alone = alone();
+    let [few, many] = [16, 1000].map(|types| {
+        let create = format!(
+            "UNWIND range(0, 999) AS i CREATE (p:P {{i: i}}) WITH collect(p) AS l UNWIND l AS a UNWIND [a.i + 1, a.i * 7] AS i
+             WITH a, i, l[i % 1000] AS b CREATE (a)-[:$('T' + i % {types})]->(b)"
+        );
+        let mut graph = MemoryGraph::new();
+        let cursor = block_on(Statement::parse(&create).unwrap().run(&mut graph, Map::new(), Context::default()));
+        block_on(cursor.unwrap().finish()).unwrap();
+        graph
+    });
+    for pattern in ["(a)--(b)", "(a)-->(b)-->(c)<--(a)", "(a)-[*1..2]-(b)"] {
+        let statement = format!("MATCH (a:P) OPTIONAL MATCH {pattern} RETURN count(b)");
+        let source = Source { has_projection: true, has_files: false };
+        let [few, many] = [&few, &many].map(|graph| run_on(source, graph, &statement, LIMIT, usize::MAX));
+        assert_eq!(many.code, None, "{pattern}");
+        assert!(many.checks <= 2 * few.checks, "{pattern}: {} and {} checks", few.checks, many.checks);
+    }
+}
+
+#[test]
 fn garbage_and_shared_values_are_not_charged() {
     let _alone = alone();
     let graph = people(500);

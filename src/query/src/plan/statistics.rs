@@ -10,7 +10,7 @@ use crate::{
     eval::order,
     graph::{Counted, Direction},
     parser::ast::{Comparison, Length},
-    projection::{Cell, End, EntityKind, Projection},
+    projection::{Cell, End, EntityKind, Projection, Tag},
     value::Value,
 };
 
@@ -86,7 +86,7 @@ impl Statistics<'_> {
     /// The rarest label that nearly all nodes have at which such hops begin.
     pub(super) fn implied_label(self, types: &[Arc<str>], direction: Direction) -> Option<Arc<str>> {
         let Self::Projection(projection) = self else { return None };
-        let first = projection.relationship_type(*projection.types_named(types).first()?);
+        let first = projection.relationship_type(*projection.probed_types(types).first()?);
         let all = self.hops(None, types, direction, None);
         let labels =
             first.labels_at(near_ends(direction)[0]).iter().map(|(tag, _)| projection.nodes.tags.name(*tag));
@@ -106,18 +106,28 @@ impl Statistics<'_> {
         let Self::Projection(projection) = self else {
             return self.relationships(types) * float(near_ends(direction).len() as u64);
         };
-        let mut hops = 0.0;
-        for tag in projection.types_named(types) {
-            let all = float(projection.relationships.members(Some(tag)).count);
+        let hops_among = |count: u64, with_label: &dyn Fn(End, Tag) -> u64| {
+            let all = float(count);
             let share = |label: Option<&str>, end| {
                 let Some(label) = label else { return 1.0 };
-                let label = projection.nodes.tags.number(label);
-                label.map_or(0.0, |label| {
-                    float(projection.relationship_type(tag).count_with_label(end, label)) / all
-                })
+                projection.nodes.tags.number(label).map_or(0.0, |label| float(with_label(end, label)) / all)
             };
-            let ends = near_ends(direction).iter();
-            hops += ends.map(|end| all * share(near, *end) * share(far, end.opposite())).sum::<f64>();
+            near_ends(direction)
+                .iter()
+                .map(|end| all * share(near, *end) * share(far, end.opposite()))
+                .sum::<f64>()
+        };
+        let (mut hops, mut others) = (0.0, projection.count(EntityKind::Relationship));
+        for tag in projection.probed_types(types) {
+            let count = projection.relationships.members(Some(tag)).count;
+            hops += hops_among(count, &|end, label| {
+                projection.relationship_type(tag).count_with_label(end, label)
+            });
+            others -= count;
+        }
+        // The indexed types count as one, so that planning does not depend on their number.
+        if types.is_empty() && others > 0 {
+            hops += hops_among(others, &|end, label| projection.type_index.count_with_label(end, label));
         }
         hops
     }

@@ -3,8 +3,8 @@
 use std::{cell::Cell, sync::Arc};
 
 use super::{
-    DenseId, End, EntityKind, IndexKey, Link, PageSize, Projection, SortedIndex, Tag, identity_hash,
-    link_rank, table_editor::TableEditor,
+    DenseId, End, EntityKind, IndexKey, Link, ListId, PageSize, Projection, SortedIndex, TypeIndex,
+    identity_hash, link_rank, table_editor::TableEditor,
 };
 use crate::value::{Node, NodeId, Relationship};
 
@@ -59,7 +59,14 @@ impl ProjectionEditor {
     #[must_use]
     pub fn with_page_size(items: usize) -> Self {
         let size = PageSize::new(items);
-        Self { nodes: TableEditor::new(size), relationships: TableEditor::new(size), size, ..Self::default() }
+        let projection = Projection { type_index: TypeIndex::new(size), ..Projection::default() };
+        Self {
+            nodes: TableEditor::new(size),
+            relationships: TableEditor::new(size),
+            projection,
+            size,
+            ..Self::default()
+        }
     }
 
     /// An editor of a private copy of a snapshot. It takes constant time: pages are copied when they change.
@@ -80,6 +87,7 @@ impl ProjectionEditor {
         (self.nodes.copied_bytes + self.relationships.copied_bytes).min(columns)
             + leaves(nodes + relationships, indexes + self.projection.by_identity.len() * IDENTITY_BYTES)
             + leaves(relationships, self.projection.adjacency_bytes)
+            + leaves(relationships, self.projection.type_index.bytes())
     }
 
     /// The current state. Later changes do not affect it.
@@ -139,28 +147,21 @@ impl ProjectionEditor {
     }
 
     fn relabel(&mut self, id: DenseId, tag_set: u32) {
-        let mut degrees = Vec::new();
-        for tag in 0..self.relationships.table.tags.len() {
-            for end in [End::Source, End::Target] {
-                let degree = self.projection.relationship_type(tag).lists_at(end).of(id).len();
-                degrees.extend((degree > 0 && !mutant!(M345)).then_some((tag, end, degree as i64)));
-            }
-        }
-        degrees.iter().for_each(|(tag, end, degree)| self.count_labels(*tag, *end, id, -degree));
+        let degree = |list| (list, self.projection.lists(list).of(id).len() as i64);
+        let degrees = Vec::from_iter(
+            self.projection.lists_of(id, 0).map(degree).filter(|(_, degree)| *degree > 0 && !mutant!(M345)),
+        );
+        degrees.iter().for_each(|(list, degree)| self.count_labels(*list, id, -degree));
         self.nodes.set_tags(id, tag_set);
-        degrees.iter().for_each(|(tag, end, degree)| self.count_labels(*tag, *end, id, *degree));
+        degrees.iter().for_each(|(list, degree)| self.count_labels(*list, id, *degree));
     }
 
     /// Removes a node with all its relationships.
     pub fn remove_node(&mut self, node: NodeId) {
         let Some(id) = self.find_node(node) else { return };
-        for tag in 0..self.relationships.table.tags.len() {
-            for end in [End::Source, End::Target] {
-                while let Some(link) =
-                    self.projection.relationship_type(tag).lists_at(end).of(id).chunk(0).last()
-                {
-                    self.unlink(link.relationship);
-                }
+        for list in Vec::from_iter(self.projection.lists_of(id, 0)) {
+            while let Some(link) = self.projection.lists(list).of(id).chunk(0).last() {
+                self.unlink(link.relationship);
             }
         }
         self.reindexing(EntityKind::Node, id, |this| this.nodes.clear(id));
@@ -200,10 +201,14 @@ impl ProjectionEditor {
         for end in [End::Source, End::Target] {
             let (near, far) = (ends[end as usize], ends[end.opposite() as usize]);
             let lists = &mut self.projection.types.page_mut(tag).adjacency[end as usize];
-            let rank = link_rank(&self.relationships.table, lists.of(near), far, &relationship.id.0);
+            let (list, links) = (ListId::new(tag, end), lists.of(near));
+            let rank = link_rank(&self.relationships.table, links, far, &relationship.id.0);
+            if links.len() == 0 {
+                self.projection.type_index.insert(near, list);
+            }
             self.projection.adjacency_bytes +=
                 lists.insert(near, rank, Link { node: far, relationship: id }, self.size);
-            self.count_labels(tag, end, near, 1);
+            self.count_labels(list, near, 1);
         }
         id
     }
@@ -215,17 +220,23 @@ impl ProjectionEditor {
         for end in [End::Source, End::Target] {
             let (near, far) = (ends[end as usize], ends[end.opposite() as usize]);
             let lists = &mut self.projection.types.page_mut(tag).adjacency[end as usize];
-            let rank = link_rank(&self.relationships.table, lists.of(near), far, &identity);
+            let (list, links) = (ListId::new(tag, end), lists.of(near));
+            let rank = link_rank(&self.relationships.table, links, far, &identity);
+            if links.len() == 1 {
+                self.projection.type_index.remove(near, list);
+            }
             self.projection.adjacency_bytes -= lists.remove(near, rank);
-            self.count_labels(tag, end, near, -1);
+            self.count_labels(list, near, -1);
         }
         self.relationships.remove(id);
     }
 
     /// Counts relationships of a type that have come to a node, or gone.
-    fn count_labels(&mut self, tag: Tag, end: End, node: DenseId, change: i64) {
-        let counts = &mut self.projection.types.page_mut(tag).labelled[end as usize];
-        for label in self.nodes.table.tags_of(node) {
+    fn count_labels(&mut self, list: ListId, node: DenseId, change: i64) {
+        let labels = self.nodes.table.tags_of(node);
+        self.projection.type_index.count_labels(list, labels, change);
+        let counts = &mut self.projection.types.page_mut(list.tag()).labelled[list.end() as usize];
+        for label in labels {
             match counts.iter_mut().find(|(own, _)| own == label) {
                 Some((_, count)) => *count = count.wrapping_add_signed(change),
                 None => counts.push((*label, change.cast_unsigned())),
@@ -296,6 +307,7 @@ impl ProjectionEditor {
         ProjectionBytes {
             topology: tables.map(TableEditor::topology_bytes).iter().sum::<usize>()
                 + self.projection.adjacency_bytes
+                + self.projection.type_index.bytes()
                 + self.projection.by_identity.len() * IDENTITY_BYTES,
             columns: tables
                 .map(|editor| editor.table.column_bytes + editor.table.properties.bytes)

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Cell, DenseId, End, EntityKind, IndexKey, Projection};
+use super::{Bounds, Cell, DenseId, End, EntityKind, IndexKey, ListId, Projection};
 use crate::{
     eval::equal,
     graph::{Direction, Expansion, NodeFilter},
+    plan::near_ends,
     value::{Node, NodeId, Value},
 };
 
@@ -99,7 +100,12 @@ impl Projection {
     #[doc(hidden)]
     pub fn scan_relationships(&self, kinds: &[Arc<str>], mut page: usize) -> (Vec<DenseId>, bool) {
         let (table, mut ids) = (&self.relationships, Vec::new());
-        for pages in self.types_named(kinds).into_iter().map(|tag| &table.members(Some(tag)).pages) {
+        let tags = if kinds.is_empty() {
+            vec![None]
+        } else {
+            self.types_named(kinds).into_iter().map(Some).collect()
+        };
+        for pages in tags.into_iter().map(|tag| &table.members(tag).pages) {
             if let Some(page) = pages.get(page) {
                 table.scan_page(*page, &[], &mut ids);
                 return (ids, true);
@@ -113,13 +119,15 @@ impl Projection {
     #[doc(hidden)]
     pub fn relationships_between(&self, ends: [NodeId; 2], kinds: &[Arc<str>]) -> Vec<DenseId> {
         let [Some(source), Some(target)] = ends.map(|node| self.find_node(node)) else { return Vec::new() };
-        let of_type = |tag| {
-            let links = self.relationship_type(tag).lists_at(End::Source).of(source);
+        let in_list = |list| {
+            let links = self.lists(list).of(source);
             links
                 .iter_from(links.partition_point(|link| link.node < target))
                 .take_while(move |link| link.node == target)
         };
-        self.types_named(kinds).into_iter().flat_map(of_type).map(|link| link.relationship).collect()
+        let named = self.lists_named(kinds);
+        let lists = self.lists_among(named.as_deref(), source, 0).filter(|list| list.end() == End::Source);
+        lists.flat_map(in_list).map(|link| link.relationship).collect()
     }
 
     /// One page of an expansion's hops, whatever their far nodes are like, and where the next begins.
@@ -130,22 +138,17 @@ impl Projection {
         (first, mut first_list, mut rank): HopPosition,
         limit: usize,
     ) -> (Vec<DenseHop>, Option<HopPosition>) {
-        let ends = [(End::Source, Direction::In), (End::Target, Direction::Out)];
-        let ends = ends.iter().filter(|(_, excluded)| direction != excluded);
-        let lists = Vec::from_iter(
-            self.types_named(kinds).into_iter().flat_map(|tag| ends.clone().map(move |(end, _)| (tag, *end))),
-        );
-        let mut found = Vec::new();
+        let (named, ends, mut found) = (self.lists_named(kinds), near_ends(*direction), Vec::new());
         for (place, node) in from.iter().enumerate().skip(first) {
             let Some(node) = self.find_node(*node) else { continue };
-            for (list, (tag, end)) in lists.iter().enumerate().skip(std::mem::take(&mut first_list)) {
-                let (links, start) =
-                    (self.relationship_type(*tag).lists_at(*end).of(node), std::mem::take(&mut rank));
+            let lists = self.lists_among(named.as_deref(), node, std::mem::take(&mut first_list));
+            for list in lists.filter(|list| ends.contains(&list.end())) {
+                let (links, start) = (self.lists(list).of(node), std::mem::take(&mut rank));
                 // A self-loop is in both lists of its node.
-                let skips_loops = *direction == Direction::Both && *end == End::Target;
+                let skips_loops = *direction == Direction::Both && list.end() == End::Target;
                 for (rank, link) in (start..).zip(links.iter_from(start)) {
                     if found.len() == limit {
-                        return (found, Some((place, list, rank)));
+                        return (found, Some((place, list.number(), rank)));
                     }
                     found.extend((!skips_loops || link.node != node).then_some((
                         place,
@@ -156,5 +159,27 @@ impl Projection {
             }
         }
         (found, None)
+    }
+
+    /// The lists of some types, in ascending order. `None` stands for those of all types.
+    fn lists_named(&self, kinds: &[Arc<str>]) -> Option<Vec<ListId>> {
+        let both = |tag| [End::Source, End::Target].map(|end| ListId::new(tag, end));
+        (!kinds.is_empty()).then(|| self.types_named(kinds).into_iter().flat_map(both).collect())
+    }
+
+    /// Those of them in which a node may have links, from a number on.
+    fn lists_among(
+        &self,
+        named: Option<&[ListId]>,
+        node: DenseId,
+        first: usize,
+    ) -> impl Iterator<Item = ListId> {
+        let own = named.is_none().then(|| self.lists_of(node, first));
+        named
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(move |list| list.number() >= first)
+            .chain(own.into_iter().flatten())
     }
 }

@@ -17,6 +17,7 @@ mod table;
 mod table_editor;
 #[cfg(test)]
 mod tests;
+mod type_index;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -27,6 +28,7 @@ pub(crate) use self::{
     cells::Cell,
     index::{Bounds, SortedIndex},
     table::{Table, Tag},
+    type_index::{ListId, TypeIndex},
 };
 use self::{directory::Directory, sequence::Sequence};
 pub use self::{
@@ -95,6 +97,7 @@ pub struct Projection {
     /// The hash of each node's identity in the upper half, and its dense id in the lower one.
     by_identity: Sequence<u64>,
     types: Directory<RelationshipType>,
+    pub(crate) type_index: TypeIndex,
     adjacency_bytes: usize,
     indexes: Arc<Vec<SortedIndex>>,
     /// Snapshots share this while a plan for one suits the others.
@@ -233,6 +236,29 @@ impl Projection {
 
     pub(crate) fn relationship_type(&self, tag: Tag) -> &RelationshipType {
         self.types.get(tag).expect("every type has had a relationship")
+    }
+
+    #[inline]
+    pub(crate) fn lists(&self, list: ListId) -> &Adjacency {
+        self.relationship_type(list.tag()).lists_at(list.end())
+    }
+
+    /// The lists in which a node may have links, in ascending order from a number on.
+    pub(crate) fn lists_of(&self, node: DenseId, first: usize) -> impl Iterator<Item = ListId> {
+        let probed = (0..self.type_index.first_type()).take_while(|tag| self.types.get(*tag).is_some());
+        let probed = probed.flat_map(|tag| [End::Source, End::Target].map(|end| ListId::new(tag, end)));
+        probed.filter(move |list| list.number() >= first).chain(self.type_index.lists_from(node, first))
+    }
+
+    /// Like [`Self::types_named`], but no names stand only for the types that the [`TypeIndex`] leaves out.
+    pub(crate) fn probed_types(&self, names: &[Arc<str>]) -> Vec<Tag> {
+        if !names.is_empty() {
+            return self.types_named(names);
+        }
+        let table = &self.relationships;
+        (0..table.tags.len().min(self.type_index.first_type()))
+            .filter(|tag| table.members(Some(*tag)).count > 0)
+            .collect()
     }
 
     /// The types with these names that have relationships, each once. No names stand for all types.

@@ -62,6 +62,21 @@ fn scan(table: &Table, tag: Option<Tag>) -> Vec<DenseId> {
     ids
 }
 
+fn check_type_index(projection: &Projection, nodes: &[DenseId]) {
+    let (index, ends) = (&projection.type_index, [End::Source, End::Target]);
+    let indexed = index.first_type()..projection.relationships.tags.len();
+    for node in nodes {
+        let lists = indexed.clone().flat_map(|tag| ends.map(|end| ListId::new(tag, end)));
+        let filled = lists.filter(|list| projection.lists(*list).of(*node).len() > 0);
+        assert_eq!(Vec::from_iter(index.lists_from(*node, 0)), Vec::from_iter(filled));
+    }
+    for (label, end) in (0..projection.nodes.tags.len()).flat_map(|label| ends.map(|end| (label, end))) {
+        let counts =
+            indexed.clone().map(|tag| projection.relationship_type(tag).count_with_label(end, label));
+        assert_eq!(index.count_with_label(end, label), counts.sum::<u64>());
+    }
+}
+
 fn check(projection: &Projection, model: &Model) {
     let nodes = scan(&projection.nodes, None);
     let found = nodes.iter().map(|id| projection.node(*id).unwrap()).map(|node| (node.id, node));
@@ -94,6 +109,7 @@ fn check(projection: &Projection, model: &Model) {
         }
         assert_eq!(found, model.relationships);
     }
+    check_type_index(projection, &nodes);
     for index in projection.indexes.iter() {
         let table = projection.table(index.key.kind);
         let first = |id: &DenseId| {

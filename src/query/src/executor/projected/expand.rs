@@ -21,8 +21,9 @@ pub(crate) struct Expanding {
     hops: Hops,
     closing: Hops,
     starts: Starts,
-    /// Within the current row: the list, or the pair of lists, and the rank there.
+    /// Within the current row: the position of each hop's list, and the rank there.
     part: usize,
+    closing_part: usize,
     rank: usize,
     /// The relationships that each of the two hops must not take again.
     taken: [Vec<DenseId>; 2],
@@ -74,7 +75,15 @@ impl Expanding {
         let closing =
             traversal.closing.as_ref().map_or_else(Hops::default, |closing| Hops::of(closing, projection));
         let (starts, taken) = Default::default();
-        Self { hops: Hops::of(&traversal.expand, projection), closing, starts, part: 0, rank: 0, taken }
+        Self {
+            hops: Hops::of(&traversal.expand, projection),
+            closing,
+            starts,
+            part: 0,
+            closing_part: 0,
+            rank: 0,
+            taken,
+        }
     }
 
     pub(super) fn advance(
@@ -96,16 +105,16 @@ impl Expanding {
         }
         let mut sink =
             if traversal.only_counts { Sink::Counted(Vec::new()) } else { Sink::Listed(Matches::default()) };
-        let (start, parts) =
-            (run.meter.work(), self.hops.0.len() * if closing.is_some() { self.closing.0.len() } else { 1 });
-        let mut examined = 0;
+        let (start, projection, mut examined) = (run.meter.work(), run.projection(), 0);
         while !self.starts.is_done() && sink.len() < run.batch && !run.meter.is_slice_over(start) {
-            let has_enough = step.ignores_duplicates && sink.has_counted(self.starts.row);
-            if self.part == parts || has_enough || !self.starts.is_open(step) {
-                (self.starts.row, self.part, self.rank) = (self.starts.row + 1, 0, 0);
+            let row = self.starts.row;
+            let has_enough = step.ignores_duplicates && sink.has_counted(row);
+            let found = self.hops.part_from(self.part, self.starts.from[row], projection);
+            let Some((position, part)) = found.filter(|_| !has_enough && self.starts.is_open(step)) else {
+                (self.starts.row, self.part, self.closing_part, self.rank) = (row + 1, 0, 0, 0);
                 continue;
-            }
-            if self.part == 0 && self.rank == 0 {
+            };
+            if self.part == 0 && self.closing_part == 0 && self.rank == 0 {
                 let Starts { from, second, row, .. } = &self.starts;
                 let has_links = !traversal.only_counts || !second.is_empty();
                 self.hops.prefetch(from, *row, has_links);
@@ -113,14 +122,26 @@ impl Expanding {
                 for (taken, hop) in
                     self.taken.iter_mut().zip(std::iter::once(expand).chain(closing.as_deref()))
                 {
-                    find_taken(&self.starts.batch, self.starts.row, &hop.others, run.projection(), taken);
+                    find_taken(&self.starts.batch, self.starts.row, &hop.others, projection, taken);
                 }
             }
-            let (next, links) = match closing {
-                Some(_) => self.intersect(traversal, &mut sink, step),
-                None => self.follow(&mut sink, step),
+            let links;
+            ((self.part, self.closing_part, self.rank), links) = if closing.is_none() {
+                let (next, links) = self.follow(part, &mut sink, step);
+                (next.map_or((position + 1, 0, 0), |rank| (position, 0, rank)), links)
+            } else if let Some((other_position, other)) =
+                self.closing.part_from(self.closing_part, self.starts.second[row], projection)
+                && part.lists.of(self.starts.from[row]).len() > 0
+            {
+                let (next, links) = self.intersect([part, other], traversal, &mut sink, step);
+                (
+                    next.map_or((position, other_position + 1, 0), |rank| (position, other_position, rank)),
+                    links,
+                )
+            } else {
+                (self.part, self.closing_part) = (position + 1, 0);
+                continue;
             };
-            (self.part, self.rank) = next.map_or((self.part + 1, 0), |rank| (self.part, rank));
             examined += links;
             run.meter.tick(4 + links / 2)?;
         }
@@ -147,8 +168,8 @@ impl Expanding {
 
     /// Goes on in one list. Returns the rank to resume at, if any, and the links examined.
     #[inline]
-    fn follow(&self, sink: &mut Sink, step: Step<'_>) -> (Option<usize>, usize) {
-        let (part, row, projection) = (&self.hops.0[self.part], self.starts.row, step.run.projection());
+    fn follow(&self, part: Part<'_>, sink: &mut Sink, step: Step<'_>) -> (Option<usize>, usize) {
+        let (row, projection) = (self.starts.row, step.run.projection());
         let (from, taken) = (self.starts.from[row], &self.taken[0]);
         let links = part.lists.of(from);
         let range_of = |node| {
@@ -200,12 +221,14 @@ impl Expanding {
 
     /// Goes on in one pair of lists, from the shorter one.
     #[inline]
-    fn intersect(&self, traversal: &Traversal, sink: &mut Sink, step: Step<'_>) -> (Option<usize>, usize) {
+    fn intersect(
+        &self,
+        parts: [Part<'_>; 2],
+        traversal: &Traversal,
+        sink: &mut Sink,
+        step: Step<'_>,
+    ) -> (Option<usize>, usize) {
         let (row, projection) = (self.starts.row, step.run.projection());
-        let parts: [&Part; 2] = [
-            &self.hops.0[self.part / self.closing.0.len()],
-            &self.closing.0[self.part % self.closing.0.len()],
-        ];
         let nodes = [self.starts.from[row], self.starts.second[row]];
         let lists = [parts[0].lists.of(nodes[0]), parts[1].lists.of(nodes[1])];
         let shorter = usize::from(lists[1].len() < lists[0].len());

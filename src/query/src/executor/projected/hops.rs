@@ -8,24 +8,44 @@ use crate::{
     error::Error,
     graph::Direction,
     plan::{Expand, Slot, near_ends},
-    projection::{Adjacency, DenseId, End, EntityKind, Link, NO_ID, Projection, Tag},
+    projection::{Adjacency, DenseId, End, EntityKind, Link, ListId, NO_ID, Projection, Tag},
     value::Value,
 };
 
 /// Nodes whose lists are prefetched together. More would push the first ones out of the CPU's cache and TLB.
 const PREFETCHED_NODES: usize = 64;
 
-/// One list of each node for each type and direction.
+/// One list of each node for each type and direction. Each has a *position*: first come the probed lists, then those that the
+/// projection's type index has for the node.
 #[derive(Debug, Default)]
-pub(super) struct Hops(pub(super) Vec<Part>);
+pub(super) struct Hops {
+    probed: Vec<Probed>,
+    /// Only a hop without a type has it, and only in a graph with many types.
+    indexed: Option<Indexed>,
+}
 
 #[derive(Debug)]
-pub(super) struct Part {
-    pub(super) lists: Adjacency,
+struct Probed {
+    lists: Adjacency,
+    skips_loops: bool,
+    /// Without those that all relationships of the type have at the far node.
+    labels: Vec<Tag>,
+}
+
+#[derive(Debug)]
+struct Indexed {
+    direction: Direction,
+    labels: Vec<Tag>,
+}
+
+/// The lists of one type in one direction.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Part<'a> {
+    pub(super) lists: &'a Adjacency,
     /// A self-loop is in both lists of its node, and matches an undirected pattern once.
     pub(super) skips_loops: bool,
-    /// The far node's labels, except those that all relationships of the type have there.
-    pub(super) labels: Vec<Tag>,
+    /// The labels that the far node has to be checked for.
+    pub(super) labels: &'a [Tag],
 }
 
 impl Hops {
@@ -44,16 +64,16 @@ impl Hops {
         labels: &[std::sync::Arc<str>],
         projection: &Projection,
     ) -> Self {
-        let (mut parts, Some(labels)) = (Vec::new(), projection.labels_named(labels)) else {
+        let (mut probed, Some(labels)) = (Vec::new(), projection.labels_named(labels)) else {
             return Self::default();
         };
-        for tag in projection.types_named(types) {
+        for tag in projection.probed_types(types) {
             let (lists, all) =
                 (projection.relationship_type(tag), projection.relationships.members(Some(tag)).count);
             for end in near_ends(direction) {
                 let count = |label: &Tag| lists.count_with_label(end.opposite(), *label);
                 if labels.iter().all(|label| count(label) > 0) {
-                    parts.push(Part {
+                    probed.push(Probed {
                         lists: lists.lists_at(*end).clone(),
                         skips_loops: direction == Direction::Both && *end == End::Target,
                         labels: labels.iter().copied().filter(|label| count(label) < all).collect(),
@@ -61,14 +81,47 @@ impl Hops {
                 }
             }
         }
-        Self(parts)
+        let is_indexed = types.is_empty() && !projection.type_index.is_empty();
+        Self { probed, indexed: is_indexed.then_some(Indexed { direction, labels }) }
+    }
+
+    /// The first part from a position on in which a node may have links, and its position.
+    #[inline]
+    pub(super) fn part_from<'a>(
+        &'a self,
+        position: usize,
+        node: DenseId,
+        projection: &'a Projection,
+    ) -> Option<(usize, Part<'a>)> {
+        match self.probed.get(position) {
+            Some(probed) => Some((position, probed.part())),
+            None => {
+                let (list, part) =
+                    self.indexed.as_ref()?.first_part(node, position - self.probed.len(), projection)?;
+                Some((self.probed.len() + list.number(), part))
+            }
+        }
+    }
+
+    #[inline]
+    fn parts<'a>(&'a self, node: DenseId, projection: &'a Projection) -> impl Iterator<Item = Part<'a>> {
+        let mut next = 0;
+        std::iter::from_fn(move || {
+            let (position, part) = self.part_from(next, node, projection)?;
+            next = position + 1;
+            Some(part)
+        })
     }
 
     /// All links of a node, whatever the labels of their far nodes. A self-loop comes once.
     #[inline]
-    pub(super) fn links(&self, node: DenseId) -> impl Iterator<Item = Link> {
-        self.0.iter().flat_map(move |part| {
-            part.lists.of(node).iter_from(0).filter(move |link| !part.skips_loops || link.node != node)
+    pub(super) fn links<'a>(
+        &'a self,
+        node: DenseId,
+        projection: &'a Projection,
+    ) -> impl Iterator<Item = Link> {
+        self.parts(node, projection).flat_map(move |Part { lists, skips_loops, .. }| {
+            lists.of(node).iter_from(0).filter(move |link| !skips_loops || link.node != node)
         })
     }
 
@@ -81,16 +134,39 @@ impl Hops {
         }
         let nodes = &nodes[next..nodes.len().min(next + PREFETCHED_NODES)];
         if !nodes.is_sorted() {
-            self.0.iter().for_each(|part| part.lists.prefetch(nodes, has_links));
+            self.probed.iter().for_each(|part| part.lists.prefetch(nodes, has_links));
         }
     }
 
-    pub(super) fn degree(&self, node: DenseId) -> usize {
-        self.0.iter().map(|part| part.lists.of(node).len()).sum()
+    pub(super) fn degree(&self, node: DenseId, projection: &Projection) -> usize {
+        self.parts(node, projection).map(|part| part.lists.of(node).len()).sum()
     }
 }
 
-impl Part {
+impl Probed {
+    #[inline]
+    fn part(&self) -> Part<'_> {
+        Part { lists: &self.lists, skips_loops: self.skips_loops, labels: &self.labels }
+    }
+}
+
+impl Indexed {
+    /// Out of line, so that the loops of typed hops stay small.
+    #[inline(never)]
+    fn first_part<'a>(
+        &'a self,
+        node: DenseId,
+        first: usize,
+        projection: &'a Projection,
+    ) -> Option<(ListId, Part<'a>)> {
+        let ends = near_ends(self.direction);
+        let list = projection.type_index.lists_from(node, first).find(|list| ends.contains(&list.end()))?;
+        let skips_loops = self.direction == Direction::Both && list.end() == End::Target;
+        Some((list, Part { lists: projection.lists(list), skips_loops, labels: &self.labels }))
+    }
+}
+
+impl Part<'_> {
     /// Whether a link from a node matches, unless its relationship is one of those that the row has already.
     #[inline]
     pub(super) fn accepts(
@@ -101,7 +177,7 @@ impl Part {
         projection: &Projection,
     ) -> bool {
         !(self.skips_loops && link.node == from || taken.contains(&link.relationship))
-            && (self.labels.is_empty() || projection.nodes.has_tags(link.node, &self.labels))
+            && (self.labels.is_empty() || projection.nodes.has_tags(link.node, self.labels))
     }
 }
 

@@ -109,7 +109,7 @@ impl Reaching {
             }
             let (branch, is_last_level, mut examined) = (branches[next], depth + 1 == max, 0);
             self.hops.prefetch(&queue, next, true);
-            let links = self.hops.links(queue[next]);
+            let links = self.hops.links(queue[next], projection);
             if is_last_level && !search.seeks_start() {
                 // Most steps are these.
                 links.for_each(|link| {

@@ -191,7 +191,7 @@ impl ReadLog {
         } else {
             Hops::unlabelled(expand, projection)
         };
-        if !self.can_spend(from.iter().map(|node| 1 + hops.degree(*node)).sum()) {
+        if !self.can_spend(from.iter().map(|node| 1 + hops.degree(*node, projection)).sum()) {
             let ends = (far != Far::Known)
                 .then(|| labelled(if far == Far::Labelled { &expand.labels } else { &[] }));
             return self.widen(
@@ -200,8 +200,10 @@ impl ReadLog {
                 [Read::Relationships(expand.kinds.clone())].into_iter().chain(ends),
             );
         }
-        let neighbours =
-            from.iter().flat_map(|node| hops.links(*node)).map(|link| projection.node_id(link.node));
+        let neighbours = from
+            .iter()
+            .flat_map(|node| hops.links(*node, projection))
+            .map(|link| projection.node_id(link.node));
         self.add(|| Read::NodesById(neighbours.collect()));
         let (from, kinds) =
             (from.iter().map(|node| projection.node_id(*node)).collect(), expand.kinds.clone());

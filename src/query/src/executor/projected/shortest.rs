@@ -96,10 +96,10 @@ fn search(
         let ((expand, hops), frontier) = (&sides[end as usize], search.next_level(end));
         step.run.reads.hops(expand, &frontier, Far::Any, step);
         for near in frontier {
-            let (degree, mut kept) = (hops.degree(near), 0);
+            let (degree, mut kept) = (hops.degree(near, step.run.projection()), 0);
             step.run.meter.tick(4 + 2 * degree)?;
             step.run.count_hits(step.place, degree);
-            for link in hops.links(near) {
+            for link in hops.links(near, step.run.projection()) {
                 kept += usize::from(search.visit(end, &near, (&link.relationship, &link.node)));
                 if search.has_path() {
                     return Ok(search.paths().next().map(|(_, steps)| steps));

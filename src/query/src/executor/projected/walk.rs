@@ -112,7 +112,8 @@ impl Walking {
     fn next_step(&mut self, step: Step<'_>) -> Result<Option<(DenseId, DenseId)>, Error> {
         while let Some(frame) = self.path.last_mut() {
             step.run.meter.tick(1)?;
-            let Some(part) = self.hops.0.get(frame.part) else {
+            let Some((position, part)) = self.hops.part_from(frame.part, frame.node, step.run.projection())
+            else {
                 if !self.deep.is_empty() {
                     self.deep.remove(&frame.via);
                 }
@@ -120,10 +121,10 @@ impl Walking {
                 continue;
             };
             let Some(link) = part.lists.of(frame.node).chunk(frame.rank).first().copied() else {
-                (frame.part, frame.rank) = (frame.part + 1, 0);
+                (frame.part, frame.rank) = (position + 1, 0);
                 continue;
             };
-            frame.rank += 1;
+            (frame.part, frame.rank) = (position, frame.rank + 1);
             if part.accepts(frame.node, link, &self.taken, step.run.projection())
                 && self.path.iter().take(bound!(SEARCHED_STEPS)).all(|frame| frame.via != link.relationship)
                 && (self.deep.is_empty() || !self.deep.contains(&link.relationship))
