@@ -54,3 +54,8 @@ Feature: id()
       | CREATE (a {i: 0})-[s:TO]->() WITH a, s MATCH (n)-[r]->() WHERE id(n) = id(a) AND id(r) = id(s) RETURN n.i AS v | 0 |
       | MATCH (a:Pier {i: 3}) SET a.i = 0 WITH a.id AS id MATCH (n) WHERE id(n) = id RETURN n.i AS v | 0 |
       | MATCH (a:Pier {i: 3}) WITH a, a.id AS id DETACH DELETE a WITH id MATCH (n) WHERE id(n) = id RETURN count(n) AS v | 0 |
+      | MATCH (a:Pier {i: 3}), (b:Pier {i: 4}) MATCH (n)-[*]-(m) WHERE id(n) = a.id OR b.id = id(n) OR id(n) = a.id RETURN sum(m.i) AS v | 7 |
+      | MATCH (a:Pier {i: 3}), (b:Pier {i: 4}) MATCH (n) WHERE id(n) IN a.none OR id(n) = a.id OR id(n) IN [a.id, b.id] RETURN sum(n.i) AS v | 7 |
+      | MATCH (a:Pier {i: 3}) MATCH (n:Pier) WHERE id(n) = a.id OR n.i = 5 RETURN sum(n.i) AS v | 8 |
+      | MATCH (a:Pier {i: 3})-->(b) MATCH (n)--(m) WHERE id(n) = a.id OR id(m) = a.id RETURN count(*) AS v | 2 |
+      | MATCH (a:Pier {i: 3}) MATCH (n:Pier) WHERE id(n) = a.id OR id(n) IN [n.id] RETURN count(*) AS v | 20 |

@@ -137,6 +137,17 @@ Feature: Where a pattern begins
       Projection `id(t)` ⇒ `id(t)` ≈ 1
       """
 
+  Scenario: One of two numeric ids
+    When executing query:
+      """
+      EXPLAIN MATCH (p) WHERE id(p) = $i OR id(p) = $j RETURN p
+      """
+    Then the plan should be:
+      """
+      NodeByIdSeek id(p) IN [$i, $j] ⇒ p ≈ 2
+      Filter p IS NOT NULL ⇒ p ≈ 2
+      """
+
   Scenario: Numeric ids of relationships
     When executing query:
       """

@@ -10,11 +10,11 @@ use crate::{
     plan::{Expr, Operator, Pattern, Slot},
 };
 
-/// `id(variable) = value` or `id(variable) IN value`.
+/// `id(variable) = value`, `id(variable) IN list`, or a disjunction of those.
 struct IdCondition<'e> {
     variable: &'e str,
-    value: &'e Expression,
-    is_list: bool,
+    values: Vec<&'e Expression>,
+    lists: Vec<&'e Expression>,
 }
 
 pub(super) fn is_id(function: &str) -> bool {
@@ -47,7 +47,7 @@ impl Binder<'_> {
         for is_list in [false, true] {
             for condition in std::mem::take(conditions) {
                 let mut is_sought = false;
-                for form in IdCondition::all_of(condition).iter().filter(|form| form.is_list == is_list) {
+                for form in IdCondition::all_of(condition).iter().filter(|form| form.is_list() == is_list) {
                     is_sought = is_sought || self.seek(pattern, form, &own)?;
                 }
                 conditions.extend((!is_sought).then_some(condition));
@@ -83,29 +83,52 @@ impl Binder<'_> {
                 _ => return Ok(false),
             },
         };
-        if *is_bound || condition.is_list && is_joined && has_start {
+        if *is_bound || condition.is_list() && is_joined && has_start {
             return Ok(false);
         }
-        let (plan, (value, value_type)) = self.capture(|binder| binder.expression(condition.value))?;
-        let is_known = slots_read(&plan, &value, own.end).last() < Some(&own.start) && !value.is_volatile();
-        if !is_known || condition.is_list && !value_type.kind.meets(Kind::LIST) {
-            return Ok(false);
-        }
+        let (plan, ids) = self.capture(|binder| binder.sought_ids(condition))?;
+        let is_known =
+            |ids: &Expr| slots_read(&plan, ids, own.end).last() < Some(&own.start) && !ids.is_volatile();
+        let is_stable = !plan.iter().any(Operator::has_volatile_operand);
+        let Some(ids) = ids.filter(|ids| is_stable && is_known(ids)) else { return Ok(false) };
         *is_bound = true;
-        let ids = if condition.is_list { value } else { Expr::List(vec![value]) };
         self.plan.extend(plan.into_iter().chain([Operator::SeekNumericIds { kind, slot, ids }]));
         Ok(true)
+    }
+
+    /// One list of all ids that meet a condition. `None`: an operand of `IN` is no list.
+    fn sought_ids(&mut self, condition: &IdCondition<'_>) -> Result<Option<Expr>, Error> {
+        let values = condition.values.iter().map(|value| Ok(self.expression(value)?.0));
+        let values = values.collect::<Result<Vec<_>, Error>>()?;
+        let mut ids = (!values.is_empty()).then_some(Expr::List(values));
+        for list in &condition.lists {
+            let (list, list_type) = self.expression(list)?;
+            if !list_type.kind.meets(Kind::LIST) {
+                return Ok(None);
+            }
+            ids = Some(match ids {
+                None => list,
+                Some(ids) => {
+                    self.expand("[] + coalesce(a, []) + coalesce(b, [])", vec![("a", ids), ("b", list)])?
+                }
+            });
+        }
+        Ok(ids)
     }
 }
 
 impl<'e> IdCondition<'e> {
+    fn is_list(&self) -> bool {
+        self.values.len() != 1 || !self.lists.is_empty()
+    }
+
     /// `id(a) = id(b)` has two forms.
     fn all_of(condition: &'e Expression) -> Vec<Self> {
-        let form = |call: &'e Expression, value, is_list| match &call.kind {
+        let form = |call: &'e Expression, values, lists| match &call.kind {
             ExpressionKind::Function { name, is_distinct: false, arguments } if is_id(name) => {
                 match &arguments[..] {
                     [Expression { kind: ExpressionKind::Variable(variable), .. }] => {
-                        Some(Self { variable, value, is_list })
+                        Some(Self { variable, values, lists })
                     }
                     _ => None,
                 }
@@ -113,14 +136,29 @@ impl<'e> IdCondition<'e> {
             _ => None,
         };
         match &condition.kind {
-            ExpressionKind::In(item, list) => Vec::from_iter(form(item, list, true)),
+            ExpressionKind::In(item, list) => Vec::from_iter(form(item, Vec::new(), vec![&**list])),
             ExpressionKind::Comparison(left, rest) => match &rest[..] {
-                [(Comparison::Equal, right)] => {
-                    form(left, right, false).into_iter().chain(form(right, left, false)).collect()
-                }
+                [(Comparison::Equal, right)] => form(left, vec![right], Vec::new())
+                    .into_iter()
+                    .chain(form(right, vec![&**left], Vec::new()))
+                    .collect(),
                 _ => Vec::new(),
             },
+            ExpressionKind::Or(branches) => {
+                branches.iter().map(Self::all_of).reduce(Self::either).unwrap_or_default()
+            }
             _ => Vec::new(),
         }
+    }
+
+    /// The forms of a disjunction: one for each variable that both sides restrict.
+    fn either(left: Vec<Self>, mut right: Vec<Self>) -> Vec<Self> {
+        let join = |mut own: Self| {
+            let other = right.swap_remove(right.iter().position(|other| other.variable == own.variable)?);
+            own.values.extend(other.values);
+            own.lists.extend(other.lists);
+            Some(own)
+        };
+        left.into_iter().filter_map(join).collect()
     }
 }
