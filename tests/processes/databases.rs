@@ -39,3 +39,22 @@ async fn repartitioning_and_a_branch_keep_history_and_constraints() {
     }
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_tells_its_origin_and_its_feed_may_begin_before_that() {
+    let (cluster, client) = start_alone(1, "").await;
+    rows(&client, "CREATE DATABASE acme").await;
+    let mut ids = Vec::new();
+    for database in ["neo4j", "acme"] {
+        let own = client.database(database).await.unwrap();
+        rows(&own, "CREATE (), ()").await;
+        let info = "CALL db.info() YIELD id, creationDate
+                    FILTER datetime() - duration('PT1H') < datetime(creationDate) <= datetime() RETURN id";
+        ids.extend(rows(&own, info).await);
+        let changes = "CALL db.changes(datetime() - duration('PT2H')";
+        assert_eq!(rows(&own, &format!("{changes})")).await.len(), 2);
+        assert!(rows(&own, &format!("{changes}, datetime() - duration('PT1H'))")).await.is_empty());
+    }
+    assert!(ids.len() == 2 && ids[0] != ids[1], "{ids:?}");
+    cluster.finish();
+}

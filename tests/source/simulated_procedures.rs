@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 /// Names, or their beginnings with a final `*`.
-const NOT_SIMULATED: [(&[&str], &str); 10] = [
+const NOT_SIMULATED: [(&[&str], &str); 11] = [
     (
         &[
             "gds.graph.node*",
@@ -38,9 +38,10 @@ const NOT_SIMULATED: [(&[&str], &str); 10] = [
         "they summarise scans and the catalogue, and change nothing",
     ),
     (
-        &["apoc.util.*", "db.info", "db.ping", "db.index.fulltext.listAvailableAnalyzers"],
+        &["apoc.util.*", "db.ping", "db.index.fulltext.listAvailableAnalyzers"],
         "they read neither the graph nor the cluster",
     ),
+    (&["db.info"], "it reports the database's id and first time anchor, and changes nothing"),
     (
         &["db.awaitIndex", "db.awaitIndexes", "db.index.fulltext.awaitEventuallyConsistentIndexRefresh"],
         "they only wait, and no search depends on that for its result",

@@ -51,6 +51,12 @@ impl TimeAnchors {
         self.0.is_empty()
     }
 
+    /// When the first timestamp was issued, in microseconds since 1970. `None` if there is no anchor, or the first may be gone.
+    #[must_use]
+    pub fn origin(&self) -> Option<u64> {
+        self.0.first().filter(|_| self.0.len() < ANCHORS_MAX).map(|anchor| anchor.unix_micros)
+    }
+
     /// When a timestamp was issued, in microseconds since 1970. `None` before the first anchor.
     #[must_use]
     pub fn time_of(&self, timestamp: u64) -> Option<u64> {
@@ -136,5 +142,12 @@ mod tests {
         let anchors = TimeAnchors::from_iter([(100, 5000), (200, 5020), (300, 14_120)].map(anchor));
         assert_eq!([10, 110, 115, 140].map(|period| anchors.before(310, period)), [300, 200, 115, 90]);
         assert_eq!([0, 150, 200].map(|since| anchors.without_skips(since, 310)), [230, 260, 310]);
+    }
+
+    #[test]
+    fn the_origin_is_known_only_while_no_anchor_can_have_been_dropped() {
+        let anchor = |timestamp| TimeAnchor { timestamp, unix_micros: 5000 + timestamp };
+        let origin = |count: usize| (0..count as u64).map(anchor).collect::<TimeAnchors>().origin();
+        assert_eq!([0, 2, ANCHORS_MAX + 1].map(origin), [None, Some(5000), None]);
     }
 }

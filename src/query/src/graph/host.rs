@@ -48,6 +48,9 @@ pub trait ProcedureHost: Send {
     /// Threads for an algorithm, and how many of them can run at once. A job is listed until they are dropped.
     fn executor(&self, job: Option<JobInfo>) -> (Arc<dyn Executor>, usize);
 
+    /// What tells the database from all others, and when its history began, in ISO 8601, if that is known.
+    fn database_origin(&mut self) -> BoxFuture<'_, (String, Option<String>)>;
+
     /// The time since 1970.
     fn now(&self) -> Duration;
 }

@@ -21,6 +21,7 @@ pub(super) enum Native {
     /// Tells something about the graph or the program.
     Report(fn(&Schema, &Context) -> Rows),
     Components,
+    DatabaseInfo,
     Databases(databases::Listing),
     Indexes,
     Constraints,
@@ -42,6 +43,7 @@ impl Native {
             Self::TerminateTransactions => crate::Effect::Irreversible,
             Self::Report(_)
             | Self::Components
+            | Self::DatabaseInfo
             | Self::Databases(_)
             | Self::Indexes
             | Self::Constraints
@@ -64,6 +66,7 @@ impl Native {
             // The graph lists only what the user may see.
             Self::Components | Self::Databases(_) => Privilege::OwnAccount,
             Self::Report(_)
+            | Self::DatabaseInfo
             | Self::Indexes
             | Self::Constraints
             | Self::FindNodes
@@ -80,6 +83,16 @@ impl Native {
         match self {
             Self::Report(report) => Ok(report(&run.schema, &run.context)),
             Self::Components => Ok(components(&graph.edition(), &run.context)),
+            Self::DatabaseInfo => {
+                let [id, created] = match graph.procedure_host() {
+                    Some(host) => {
+                        let (id, created) = host.database_origin().await;
+                        [text(&id), created.as_deref().map_or(Value::Null, text)]
+                    }
+                    None => [Value::Null, Value::Null],
+                };
+                Ok(vec![vec![id, text(&run.context.database), created]])
+            }
             Self::Databases(listing) => listing.rows(&arguments[0], &run.context, graph).await,
             Self::Indexes | Self::Constraints => {
                 rules::rows(matches!(self, Self::Constraints), &arguments[0], &run.schema, graph)

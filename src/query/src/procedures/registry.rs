@@ -226,7 +226,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "db.index.fulltext.queryNodes(indexName :: STRING, queryString :: STRING, options = {} :: MAP) :: (node :: NODE, score :: FLOAT)",
-        "The nodes that match a query, best first. Takes `skip` and `limit`.",
+        "The nodes that match a query, best first. Takes `skip`, `limit` and `analyzer`.",
         TextSearch(EntityKind::Node),
     ),
     (
@@ -259,9 +259,9 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         Rust(Native::Indexes),
     ),
     (
-        "db.info() :: (name :: STRING)",
-        "The name of the database.",
-        Rust(Native::Report(|_, context| vec![vec![super::text(&context.database)]])),
+        "db.info() :: (id :: STRING, name :: STRING, creationDate :: STRING)",
+        "The database. No other one has its id, not even one that is restored from it. The date is that of its first timestamp, which a branch or a restore inherits, or null if that is no longer known.",
+        Rust(Native::DatabaseInfo),
     ),
     (
         "db.labels() :: (label :: STRING)",

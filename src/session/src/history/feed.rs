@@ -48,7 +48,7 @@ impl TransactionManager {
     ) -> BoxFuture<'_, Result<FeedPosition, ClusterError>> {
         Box::pin(async move {
             if let Some(point) = from {
-                return Ok(self.locate(point).await?.0);
+                return self.locate_in_feed(point).await;
             }
             self.await_history().await?;
             let mut reader = self.reader_at(

@@ -141,7 +141,7 @@ pub(super) fn datetime(micros: u64) -> Value {
     Value::DateTime(DateTime { seconds, nanoseconds, zone: Zone::Offset(0) })
 }
 
-pub(super) fn text_of(micros: u64) -> String {
+pub(crate) fn text_of(micros: u64) -> String {
     temporal::to_text(&datetime(micros)).unwrap_or_default()
 }
 
@@ -192,6 +192,21 @@ impl TransactionManager {
             return Err(refusal(format!("{} is in the future", text_of(micros))));
         }
         Ok((position.min(FeedPosition::at(now)), now))
+    }
+
+    /// Like [`Self::locate`], for an end of the change feed. A time before the database began is its beginning.
+    pub(crate) async fn locate_in_feed(&self, point: PointInTime) -> Result<FeedPosition, ClusterError> {
+        match self.locate(point).await {
+            Err(error) if self.is_before_origin(point, &error) => Ok(FeedPosition::at(Timestamp(0))),
+            located => Ok(located?.0),
+        }
+    }
+
+    /// Whether a point has no timestamp only because the database is younger. The failed call has refreshed the anchors.
+    pub(super) fn is_before_origin(&self, point: PointInTime, error: &ClusterError) -> bool {
+        let origin = self.router.handle.database.anchors().origin();
+        error.code() == ErrorCode::Expired
+            && matches!((point, origin), (PointInTime::Time(micros), Some(origin)) if micros < origin)
     }
 
     /// The snapshot of a point in time, if it is retained.

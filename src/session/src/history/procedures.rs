@@ -219,7 +219,13 @@ impl Transaction {
         } else {
             let from =
                 (arguments[0] != Value::Null).then(|| manager.point_in_time(&arguments[0])).transpose()?;
-            (manager.feed_start(from).await?, self.end_of_range(&arguments[1]).await?)
+            let from = manager.feed_start(from).await?;
+            match self.end_of_range(&arguments[1]).await {
+                Err(error) if manager.is_before_origin(manager.point_in_time(&arguments[1])?, &error) => {
+                    return Ok(Page { items: Vec::new(), resume: None });
+                }
+                end => (from, end?),
+            }
         };
         // The feed of the previous page has read ahead. Another call of the statement may have replaced it.
         let mut feed = match self.feed.take().filter(|feed| (feed.0.position, feed.1) == (from, end)) {

@@ -25,7 +25,10 @@ use kotoba_runtime::clock;
 use kotoba_txn::Timestamp;
 
 pub(crate) use self::{executor::JobProgress, graph_cache::GraphCache};
-use crate::{Transaction, TransactionManager, history::retention};
+use crate::{
+    Transaction, TransactionManager,
+    history::{point_in_time, retention},
+};
 
 /// The named graphs and the erasures in one version of the registers.
 fn decode(registers: &Registers) -> Result<(Catalog, ErasureState), ClusterError> {
@@ -150,6 +153,12 @@ impl ProcedureHost for Transaction {
 
     fn executor(&self, job: Option<JobInfo>) -> (Arc<dyn Executor>, usize) {
         (executor::for_activity(&self.activity, job), self.manager.scheduler.parallelism())
+    }
+
+    fn database_origin(&mut self) -> BoxFuture<'_, (String, Option<String>)> {
+        Box::pin(async move {
+            (self.manager.cluster_id(), self.manager.anchors().await.origin().map(point_in_time::text_of))
+        })
     }
 
     fn now(&self) -> Duration {
