@@ -5,6 +5,8 @@ use std::{
     net::TcpStream,
 };
 
+use rustix::process::{Signal, kill_process};
+
 use crate::{
     harness::{Cluster, WAIT_TIMEOUT, eventually},
     metrics::{scrape, series},
@@ -64,5 +66,17 @@ async fn a_node_is_known_by_its_advertised_address_and_stays_down_when_removed()
         log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     assert!(lines.iter().all(|line| line["timestamp"].is_string() && line["level"].is_string()), "{log}");
     assert_eq!(lines.iter().filter(|line| line["code"] == "KDB-0042").count(), 2, "{log}");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hangup_is_no_success_for_the_supervisor() {
+    // A node inherits `nohup`, unless its parent has a handler.
+    let _handler = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();
+    let mut cluster = Cluster::prepare(1, 1);
+    cluster.launch(0);
+    cluster.until_serving().await;
+    kill_process(cluster.pid(0), Signal::HUP).unwrap();
+    assert_eq!(cluster.ended(0).await, 129);
     cluster.finish();
 }

@@ -104,7 +104,7 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
     };
     tokio::select! {
         biased;
-        () = stop_signal()? => Ok(ExitCode::SUCCESS),
+        status = stop_signal()? => Ok(status),
         ended = printing => ended,
     }
 }

@@ -5,6 +5,7 @@ use std::{
     path::PathBuf,
     pin::pin,
     process::ExitCode,
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -29,6 +30,8 @@ use super::{
 
 /// How often the node is looked at: it only ends by itself where it fails.
 const LOOK: Duration = Duration::from_millis(100);
+/// 128 + SIGHUP, as shells report it. Nobody has asked for such a stop, so a supervisor should start the program again.
+const HANGUP_STATUS: u8 = 129;
 
 pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
     let Settings { log_format: log, when_removed, listen, .. } = settings;
@@ -36,8 +39,10 @@ pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
     log.begin();
     fs::raise_open_files_max();
     // Listened for before the node starts: whoever sees the process can already stop it gracefully.
-    let mut stop = pin!(stop_signal()?.fuse());
-    let Err(error) = run_node(settings, &mut stop).await else { return Ok(ExitCode::SUCCESS) };
+    let (signal, status) = (stop_signal()?, OnceLock::new());
+    let mut stop = pin!(signal.map(|code| _ = status.set(code)).fuse());
+    let stopped = || Ok(status.get().copied().unwrap_or(ExitCode::SUCCESS));
+    let Err(error) = run_node(settings, &mut stop).await else { return stopped() };
     let failed = |error: &ClusterError| {
         log.report(error);
         Ok(ExitCode::from(error.code().exit_status().number()))
@@ -54,7 +59,7 @@ pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
             Err(error) = removed::wait(listen, tls.as_ref()) => return failed(&error),
         }
     }
-    Ok(ExitCode::SUCCESS)
+    stopped()
 }
 
 async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ClusterError> {
@@ -164,8 +169,8 @@ async fn end_of(node: &RunningNode) {
     }
 }
 
-/// Ends at ctrl-c, at SIGTERM, or when the terminal is closed.
-pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, ClusterError> {
+/// Ends at ctrl-c, at SIGTERM, or when the terminal is closed, with the status to exit with.
+pub(super) fn stop_signal() -> Result<impl Future<Output = ExitCode>, ClusterError> {
     let listen = |kind| {
         signal(kind).map_err(|error| {
             ClusterError::new(ErrorCode::Internal, format!("cannot listen for signals: {error}"))
@@ -176,9 +181,9 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, ClusterError> {
     Ok(async move {
         tokio::select! {
             biased;
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            Some(()) = async { hangup.as_mut()?.recv().await } => {}
+            _ = terminate.recv() => ExitCode::SUCCESS,
+            _ = interrupt.recv() => ExitCode::SUCCESS,
+            Some(()) = async { hangup.as_mut()?.recv().await } => ExitCode::from(HANGUP_STATUS),
         }
     })
 }

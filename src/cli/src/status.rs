@@ -68,7 +68,7 @@ async fn watch(client: &Client, output: Output) -> Result<ExitCode, ClusterError
     };
     tokio::select! {
         biased;
-        () = stop_signal()? => Ok(ExitCode::SUCCESS),
+        status = stop_signal()? => Ok(status),
         ended = redraw => ended,
     }
 }

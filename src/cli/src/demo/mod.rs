@@ -43,7 +43,7 @@ pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
     let mut processes = Processes::prepare()?;
     let acted = tokio::select! {
         biased;
-        () = &mut stop => None,
+        _ = &mut stop => None,
         acted = act(&mut processes, &story) => Some(acted?),
     };
     let Some(result) = acted else {
