@@ -22,7 +22,7 @@ pub struct Context {
     pub parse_element_id: fn(&str) -> Option<[u8; 32]>,
     /// What `SHOW DATABASES` tells: the name that drivers know this graph by.
     pub database: String,
-    /// What `dbms.components()` tells: a product and its version.
+    /// What `dbms.product()` tells: a product and its version.
     pub product: (String, String),
 }
 

@@ -82,7 +82,9 @@ impl Native {
         let DynContext { graph, run } = session;
         match self {
             Self::Report(report) => Ok(report(&run.schema, &run.context)),
-            Self::Components => Ok(components(&graph.edition(), &run.context)),
+            Self::Components => {
+                Ok(vec![vec![text("Neo4j Kernel"), texts([KERNEL_VERSION]), text(&graph.edition())]])
+            }
             Self::DatabaseInfo => {
                 let [id, created] = match graph.procedure_host() {
                     Some(host) => {
@@ -136,12 +138,9 @@ pub(super) fn column<'a>(items: impl IntoIterator<Item = &'a Arc<str>>) -> Rows 
     items.into_iter().map(|item| vec![Value::String(Arc::clone(item))]).collect()
 }
 
-fn components(edition: &str, context: &Context) -> Rows {
+pub(super) fn product(_: &Schema, context: &Context) -> Rows {
     let (name, version) = &context.product;
-    Vec::from(
-        [("Neo4j Kernel", KERNEL_VERSION), (name, version)]
-            .map(|(name, version)| vec![text(name), texts([version]), text(edition)]),
-    )
+    vec![vec![text(name), text(version)]]
 }
 
 /// A description without the targets of its Markdown links, which resolve only in the manual.

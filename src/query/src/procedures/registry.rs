@@ -353,7 +353,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     ),
     (
         "dbms.components() :: (name :: STRING, versions :: LIST<STRING>, edition :: STRING)",
-        "The version of Neo4j that is followed, then this program's.",
+        "The version of Neo4j that is followed, in one row.",
         Rust(Native::Components),
     ),
     (
@@ -383,6 +383,11 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
         "dbms.procedures() :: (name :: STRING, description :: STRING, mode :: STRING, worksOnSystem :: BOOLEAN, signature :: STRING)",
         "`SHOW PROCEDURES`.",
         Rust(Native::Report(native::procedures)),
+    ),
+    (
+        "dbms.product() :: (name :: STRING, version :: STRING)",
+        "This program and its version.",
+        Rust(Native::Report(native::product)),
     ),
     (
         "dbms.roleMembers() :: (role :: STRING, member :: STRING)",
