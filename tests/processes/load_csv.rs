@@ -63,12 +63,11 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_csv_reads_a_file_however_it_was_saved_or_names_the_line() {
     let (cluster, client, files) = start(Command::new(program()), &[]).await;
-    let saved: [Vec<u8>; 7] = [
+    let saved: [Vec<u8>; 6] = [
         WARES.into(),
         format!("\u{feff}{}\u{1a}", WARES.replace('\n', "\r\n")).into(),
         WARES.replace('\n', "\r").into(),
         format!("\u{feff}{WARES}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        WARES.chars().map(|letter| letter as u8).collect(),
         "sep=;\nid; name;\n\n1;Thé, vert;\n;;\n2".into(),
         gzip(WARES.as_bytes()),
     ];
@@ -76,6 +75,17 @@ async fn load_csv_reads_a_file_however_it_was_saved_or_names_the_line() {
         fs::write(files.join("a b.csv"), &bytes).unwrap();
         assert_eq!(load(&client, "file:///a%20b.csv").await.as_deref(), Ok(ROWS), "{bytes:?}");
     }
+    let wide = Vec::from_iter(WARES.encode_utf16().flat_map(u16::to_be_bytes));
+    for (bytes, encoding, words) in [
+        (WARES.chars().map(|letter| letter as u8).collect(), "windows-1252", "line 2: the text is not UTF-8"),
+        (wide, "utf-16be", "line 1: the text has NUL bytes"),
+    ] {
+        fs::write(files.join("old.csv"), bytes).unwrap();
+        assert_refused(load(&client, "file:///old.csv").await, words);
+        assert_refused(load(&client, "file:///old.csv").await, "#encoding=");
+        assert_eq!(load(&client, &format!("file:///old.csv#encoding={encoding}")).await.as_deref(), Ok(ROWS));
+    }
+    assert_refused(load(&client, "file:///wares.csv#encoding=western").await, "there is no encoding");
     let packed = gzip(WARES.as_bytes());
     for (bytes, words) in [
         (
@@ -217,7 +227,9 @@ async fn load_csv_downloads_from_allowed_hosts_only_also_after_a_redirect() {
     let (cluster, client, _) =
         start(command, &[format!("--load-csv-hosts={plain},{secure},{untrusted}")]).await;
 
-    for url in [format!("http://{plain}/data/moved"), format!("https://{secure}/data/wares.csv")] {
+    for url in
+        [format!("http://{plain}/data/moved"), format!("https://{secure}/data/wares.csv#encoding=utf-8")]
+    {
         assert_eq!(load(&client, &url).await.as_deref(), Ok(ROWS), "{url}");
     }
     let not_allowed = format!("may not connect to {forbidden}: add that to --load-csv-hosts");

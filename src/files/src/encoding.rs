@@ -1,11 +1,11 @@
-//! Tells a file's encoding from its first bytes, and decodes it as a stream.
+//! Decodes a file as a stream: by its byte order mark, by the encoding that is named or declared, or as UTF-8. It never guesses.
 
 use std::io::{self, BufRead, Read};
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use kotoba_rpc::error::ClusterError;
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-use super::{gzip, unreadable, wrong};
+use super::{gzip, wrong};
 
 /// Bytes by which a format is told.
 pub const HEAD_BYTES: u64 = 64 << 10;
@@ -28,7 +28,7 @@ const OTHERS: [(&[u8], &str); 12] = [
 const NEO4J_DUMP: &str = "a dump of Neo4j: load it there, and export it as docs/from-neo4j.md shows";
 
 /// Refuses a file that begins like a known format that is not text.
-pub fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {
+fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {
     if head.get(TAR_MAGIC_AT..).is_some_and(|rest| rest.starts_with(b"ustar"))
         && head[..TAR_MAGIC_AT].contains(&0)
     {
@@ -40,54 +40,19 @@ pub fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {
     }
 }
 
-/// The encoding of a byte order mark, else the one that the user has named, else what the first bytes imply.
-pub fn detect(head: &[u8], named: Option<&'static Encoding>) -> Option<&'static Encoding> {
-    Encoding::for_bom(head).map(|(marked, _)| marked).or(named).or_else(|| told_by(head))
-}
-
-/// Whether lines end with a lone carriage return.
-pub fn has_only_returns(head: &[u8], encoding: &'static Encoding) -> bool {
-    // In UTF-16 the bytes of line ends also occur in other characters.
-    let (start, _) = encoding.decode_without_bom_handling(head);
-    start.contains('\r') && !start.contains('\n')
-}
-
-/// UTF-16 without its mark, or what a declaration of XML names.
-fn told_by(head: &[u8]) -> Option<&'static Encoding> {
-    match head {
-        [1..=255, 0, 1..=255, 0, ..] => Some(UTF_16LE),
-        [0, 1..=255, 0, 1..=255, ..] => Some(UTF_16BE),
-        _ => {
-            let declaration = head.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
-            let (_, name) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
-            let named = Encoding::for_label(name.split(['"', '\'']).nth(1)?.as_bytes());
-            named.filter(|named| named.is_ascii_compatible() && *named != UTF_8)
-        }
-    }
-}
-
-/// Whether all that is not ASCII stands among ASCII like the accents and signs of western languages do. Other scripts have
-/// longer runs, and eastern ones have letters where these have rare signs.
-pub fn is_western(text: impl BufRead) -> Result<bool, ClusterError> {
-    let (mut run, mut before) = (0, b' ');
-    for byte in text.bytes() {
-        match byte.map_err(unreadable)? {
-            0x80 | 0x85 | 0x91..=0x94 | 0x96 | 0x97 | 0xa0 | 0xa7 | 0xb0 | 0xb5 | 0xc0.. if run < 2 => {
-                run += 1;
-            }
-            byte @ 1..0x80 if run < 2 || before.is_ascii_alphabetic() || byte.is_ascii_alphabetic() => {
-                (run, before) = (0, byte);
-            }
-            _ => return Ok(false),
-        }
-    }
-    Ok(true)
+/// The encoding that an XML declaration names.
+fn declared(head: &[u8]) -> Option<&'static Encoding> {
+    let declaration = head.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
+    let (_, name) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
+    // The declaration was readable as ASCII, so one that names UTF-16 is left over from before a conversion.
+    Encoding::for_label(name.split(['"', '\'']).nth(1)?.as_bytes()).filter(|it| it.is_ascii_compatible())
 }
 
 /// Reads a text as UTF-8 without a byte order mark. Malformed input is an error that names its line, after all text before it.
 pub struct Decoder<R> {
     from: R,
     decoder: encoding_rs::Decoder,
+    /// Lines end with a lone carriage return.
     only_returns: bool,
     /// What the error for malformed input suggests.
     advice: &'static str,
@@ -104,18 +69,41 @@ enum State {
 }
 
 impl<R: BufRead> Decoder<R> {
-    /// `head` are the first bytes of `from`.
-    pub fn new(from: R, head: &[u8], encoding: &'static Encoding, advice: &'static str) -> Self {
-        Self {
+    /// `head` are the first bytes of `from`. `label` is the encoding that the user has named, and `advice` says how to name one.
+    pub fn new(
+        from: R,
+        head: &[u8],
+        label: Option<&str>,
+        advice: &'static str,
+    ) -> Result<Self, ClusterError> {
+        check_is_text(head)?;
+        let named = label.map(|label| {
+            let unknown =
+                || ClusterError::new(ErrorCode::Usage, format!("there is no encoding {label:?}: {advice}"));
+            Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(unknown)
+        });
+        let marked = Encoding::for_bom(head).map(|(marked, _)| marked);
+        let encoding = marked.or(named.transpose()?).or_else(|| declared(head)).unwrap_or(UTF_8);
+        let (start, _) = encoding.decode_without_bom_handling(head);
+        // ASCII that is saved as UTF-16 is also well-formed UTF-8, with a NUL beside each character.
+        if label.is_none() && start.lines().next().is_some_and(|line| line.contains('\0')) {
+            return Err(wrong(format!("line 1: the text has NUL bytes, as UTF-16 and UTF-32 do: {advice}")));
+        }
+        Ok(Self {
             from,
             decoder: encoding.new_decoder_with_bom_removal(),
-            only_returns: has_only_returns(head, encoding),
+            only_returns: start.contains('\r') && !start.contains('\n'),
             advice,
             decoded: vec![0; 1 << 16],
             unread: 0..0,
             line: 1,
             state: State::Open,
-        }
+        })
+    }
+
+    /// Whether the text is its bytes, apart from a byte order mark.
+    pub fn is_verbatim(&self) -> bool {
+        self.decoder.encoding() == UTF_8 && !self.only_returns
     }
 
     fn decode(&mut self) -> io::Result<()> {

@@ -36,7 +36,7 @@ pub(crate) struct QueryArgs {
     /// What $NAME stands for: NAME=TEXT, NAME:=JSON, 'NAME => EXPRESSION', or NAME=@FILE for JSON, or for the rows of a CSV file as a list of maps.
     #[arg(long = "param", short = 'p', value_name = "NAME=VALUE")]
     pub(crate) parameters: Vec<String>,
-    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: inferred from content].
+    /// The encoding of files without a byte order mark, such as windows-1252 or shift_jis [default: UTF-8].
     #[arg(long, value_name = "NAME")]
     pub(crate) encoding: Option<String>,
     /// How results are printed.

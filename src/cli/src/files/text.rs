@@ -2,23 +2,24 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead as _, BufReader, Read, Seek as _, Write},
+    io::{self, BufRead as _, BufReader, Read, Seek as _},
     ops::Range,
     os::unix::fs::FileExt as _,
     path::Path,
 };
 
-use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use kotoba_base::limits::IMPORT_LINE_BYTES_MAX;
 use kotoba_files::{
-    encoding::{Decoder, HEAD_BYTES, check_is_text, detect, has_only_returns, is_western},
+    encoding::{Decoder, HEAD_BYTES},
     gzip::ExpansionLimit,
     read_error, too_long,
 };
-use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_rpc::error::ClusterError;
 
-use super::{at, input, no_room, unreadable};
-use crate::output;
+use super::{at, input, unreadable};
+
+const NAME_ENCODING: &str =
+    "name its encoding, like --encoding windows-1252 or utf-16le, or save it as UTF-8";
 
 #[derive(Debug)]
 pub(crate) struct Text(File);
@@ -26,36 +27,19 @@ pub(crate) struct Text(File);
 impl Text {
     /// `-` is standard input.
     pub(crate) fn open(path: &Path, encoding: Option<&str>) -> Result<Self, ClusterError> {
-        Self::decoded(input::open(path, ExpansionLimit::default())?, path, encoding)
+        Self::decoded(input::open(path, ExpansionLimit::default())?, encoding)
     }
 
     /// The text of a file that [`input::open`] has opened.
-    pub(crate) fn decoded(file: File, path: &Path, encoding: Option<&str>) -> Result<Self, ClusterError> {
+    pub(crate) fn decoded(file: File, encoding: Option<&str>) -> Result<Self, ClusterError> {
         let saved = Self(file);
         let head = saved.first_bytes()?;
-        check_is_text(&head)?;
-        let unknown = |name| ClusterError::new(ErrorCode::Usage, format!("there is no encoding {name:?}"));
-        let named = encoding
-            .map(|name| Encoding::for_label(name.as_bytes()).ok_or_else(|| unknown(name)))
-            .transpose()?;
-        let encoding = match detect(&head, named) {
-            Some(encoding) => encoding,
-            None => match saved.decode(&head, UTF_8, &mut io::sink()) {
-                Ok(()) if has_only_returns(&head, UTF_8) => UTF_8,
-                Ok(()) => return Ok(saved),
-                Err(error) if !is_western(saved.reader()?)? => return Err(error),
-                Err(_) => {
-                    output::message(&format!(
-                        "{} is read as windows-1252; --encoding names another one",
-                        path.display()
-                    ));
-                    WINDOWS_1252
-                }
-            },
-        };
-        let mut file = tempfile::tempfile().map_err(no_room)?;
-        saved.decode(&head, encoding, &mut file)?;
-        Ok(Self(file))
+        let mut decoder = Decoder::new(saved.reader()?, &head, encoding, NAME_ENCODING)?;
+        if decoder.is_verbatim() && !head.starts_with("\u{feff}".as_bytes()) {
+            io::copy(&mut decoder, &mut io::sink()).map_err(read_error)?;
+            return Ok(saved);
+        }
+        Self::of(&mut decoder)
     }
 
     pub(crate) fn of(from: &mut dyn Read) -> Result<Self, ClusterError> {
@@ -80,6 +64,13 @@ impl Text {
         Ok(String::from_utf8_lossy(&self.first_bytes()?).into_owned())
     }
 
+    /// Whether the last line has no line end, as in a file that is cut off.
+    pub(crate) fn ends_within_line(&self) -> Result<bool, ClusterError> {
+        let (length, mut last) = (self.0.metadata().map_err(unreadable)?.len(), [b'\n']);
+        self.0.read_at(&mut last, length.saturating_sub(1)).map_err(unreadable)?;
+        Ok(!b"\r\n\x1a".contains(&last[0]))
+    }
+
     /// Shows the lines that are not blank, with their numbers.
     pub(crate) fn lines(
         &self,
@@ -102,25 +93,6 @@ impl Text {
         let mut head = Vec::new();
         self.reader()?.take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
         Ok(head)
-    }
-
-    fn decode(
-        &self,
-        head: &[u8],
-        encoding: &'static Encoding,
-        to: &mut dyn Write,
-    ) -> Result<(), ClusterError> {
-        let mut decoder =
-            Decoder::new(self.reader()?, head, encoding, "name its encoding, like --encoding windows-1251");
-        loop {
-            let text = decoder.fill_buf().map_err(read_error)?;
-            let length = text.len();
-            if length == 0 {
-                return Ok(());
-            }
-            to.write_all(text).map_err(no_room)?;
-            decoder.consume(length);
-        }
     }
 }
 

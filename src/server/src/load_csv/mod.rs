@@ -71,11 +71,14 @@ impl CsvFiles for AllowedSources {
 
 impl AllowedSources {
     fn reader(&self, url: &str, format: Option<CsvFormat>) -> Result<Box<dyn CsvReader>, Failure> {
+        // A fragment is for the client of a URL, and keeps the statement standard Cypher.
+        let (url, encoding) =
+            url.rsplit_once("#encoding=").map_or((url, None), |(url, label)| (url, Some(label.to_owned())));
         // A query string may hold a signature.
         let name = excerpt(url.split('?').next().unwrap_or(url)).to_string();
         let mut download = JoinSet::new();
         let progress = self.locate(url, &mut download).map_err(|why| failure(&name, &why))?;
-        Ok(Box::new(Reader { name, format, progress: Some(progress), _download: download }))
+        Ok(Box::new(Reader { name, format, encoding, progress: Some(progress), _download: download }))
     }
 }
 
@@ -83,6 +86,8 @@ struct Reader {
     name: String,
     /// `None`: the text is wanted as it is.
     format: Option<CsvFormat>,
+    /// What the URL names, until the first read.
+    encoding: Option<String>,
     /// `None` while another thread reads, and after an error.
     progress: Option<Progress>,
     /// Dropping it ends the download, and with that a read that waits for it.
@@ -101,6 +106,7 @@ impl Progress {
         mut self,
         name: &str,
         format: Option<CsvFormat>,
+        encoding: Option<&str>,
         rows_max: usize,
     ) -> Result<(CsvPage, Self), ClusterError> {
         let source: Source = match self {
@@ -117,11 +123,12 @@ impl Progress {
                 return Ok((page, self));
             }
         };
+        let text = records::decode(source, encoding)?;
         let opened = match format {
-            Some(format) => Self::Rows(Box::new(Records::new(source, format)?)),
-            None => Self::Text(Box::new(records::decode(source)?)),
+            Some(format) => Self::Rows(Box::new(Records::new(text, format)?)),
+            None => Self::Text(Box::new(text)),
         };
-        opened.read(name, format, rows_max)
+        opened.read(name, format, encoding, rows_max)
     }
 }
 
@@ -130,8 +137,9 @@ impl CsvReader for Reader {
         Box::pin(async move {
             let progress =
                 self.progress.take().ok_or_else(|| failure(&self.name, "an earlier read has failed"))?;
-            let (name, format) = (self.name.clone(), self.format);
-            let read = tasks::blocking(move || progress.read(&name, format, rows_max)).await;
+            let (name, format, encoding) = (self.name.clone(), self.format, self.encoding.take());
+            let read =
+                tasks::blocking(move || progress.read(&name, format, encoding.as_deref(), rows_max)).await;
             let read = read.map_err(|panic| failure(&self.name, &panic.to_string()))?;
             let (page, progress) = read.map_err(|error| failure(&self.name, &error.what()))?;
             self.progress = Some(progress);

@@ -6,10 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use encoding_rs::{UTF_8, WINDOWS_1252};
 use kotoba_base::InsertAll as _;
 use kotoba_files::{
-    encoding::{self, Decoder, HEAD_BYTES},
+    encoding::{Decoder, HEAD_BYTES},
     gzip::{self, ExpansionLimit, Unpacker},
     read_error,
     rows::{Cell, Row, Rows, SEPARATORS},
@@ -26,9 +25,12 @@ const PAGE_BYTES: usize = 1 << 20;
 const CELL_BYTES: usize = 96;
 /// MS-DOS marks the end of a file with it.
 const END_OF_FILE: &str = "\u{1a}";
+const NAME_ENCODING: &str = "name its encoding at the end of the URL, like #encoding=windows-1252 or #encoding=utf-16le, or save it as UTF-8";
+
+type Text = Decoder<BufReader<Source>>;
 
 pub(super) struct Records {
-    rows: Rows<Decoder<BufReader<Source>>>,
+    rows: Rows<Text>,
     header: Option<Header>,
     /// It is reported after the rows before it.
     error: Option<ClusterError>,
@@ -43,8 +45,7 @@ struct Header {
 }
 
 impl Records {
-    pub(super) fn new(source: Source, format: CsvFormat) -> Result<Self, ClusterError> {
-        let mut text = decode(source)?;
+    pub(super) fn new(mut text: Text, format: CsvFormat) -> Result<Self, ClusterError> {
         let mut separator = format.separator;
         // Excel's way to name the separator.
         let declared = match *text.fill_buf().map_err(read_error)? {
@@ -143,20 +144,13 @@ fn cell_value(cell: Cell) -> Value {
     }
 }
 
-/// Unpacks gzip, and tells the encoding by the first bytes.
-pub(super) fn decode(source: Source) -> Result<Decoder<BufReader<Source>>, ClusterError> {
+/// Unpacks gzip, and decodes the text. `encoding` is the one that the URL names.
+pub(super) fn decode(source: Source, encoding: Option<&str>) -> Result<Text, ClusterError> {
     let (mut head, mut source) = peek(source)?;
     if head.starts_with(gzip::MAGIC) {
         (head, source) = peek(Box::new(Unpacker::new(source, ExpansionLimit::default())))?;
     }
-    encoding::check_is_text(&head)?;
-    // The head may end within a character.
-    let is_cut = head.len() as u64 == HEAD_BYTES;
-    let is_utf8 =
-        std::str::from_utf8(&head).map_or_else(|error| is_cut && error.error_len().is_none(), |_| true);
-    let guess = if !is_utf8 && encoding::is_western(&head[..])? { WINDOWS_1252 } else { UTF_8 };
-    let text = BufReader::with_capacity(HEAD_BYTES as usize, source);
-    Ok(Decoder::new(text, &head, encoding::detect(&head, None).unwrap_or(guess), "save the file as UTF-8"))
+    Decoder::new(BufReader::with_capacity(HEAD_BYTES as usize, source), &head, encoding, NAME_ENCODING)
 }
 
 /// The first bytes of a source, and the whole source again.

@@ -107,7 +107,7 @@ fn read(
     if input::starts_with(&file, workbook::MAGIC)? {
         return workbook::read(&file, &name_of(path), options, load);
     }
-    let text = Text::decoded(file, path, options.encoding.as_deref())?;
+    let text = Text::decoded(file, options.encoding.as_deref())?;
     let (head, ending) = (text.head()?, input::extension(path));
     let source = || Source::Text(&text, options.quoting.unwrap_or_default());
     let is_own = |found: &Result<Header, _>| {
