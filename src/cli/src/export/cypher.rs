@@ -42,12 +42,13 @@ struct Dump {
 pub(super) async fn run(client: &Client) -> Result<(), ClusterError> {
     let mut dump = Dump { out: BufWriter::new(io::stdout()), batches: BTreeMap::new(), bytes: 0 };
     let (mut node, mut progress) = (client.statements().await?, Count::new("nodes and relationships read"));
-    for statement in schema(&mut node).await? {
+    let schema = schema(&mut node).await?;
+    // The temporary index comes first, so that `import` recognises a dump that is cut off anywhere behind it.
+    dump.write(&format!("CREATE INDEX {INDEX} IF NOT EXISTS FOR (n:{LABEL}) ON (n.{ID});\n"))?;
+    for statement in schema.iter().filter(|statement| !statement.contains(LABEL)) {
         dump.write(&format!("{statement};\n"))?;
     }
-    dump.write(&format!(
-        "CREATE INDEX {INDEX} IF NOT EXISTS FOR (n:{LABEL}) ON (n.{ID});\nCALL db.awaitIndexes(300);\n"
-    ))?;
+    dump.write("CALL db.awaitIndexes(300);\n")?;
     node.begin().await?;
     for statement in scan::STATEMENTS {
         scan::run(&mut node, statement, &mut progress, |entity| dump.add(entity)).await?;

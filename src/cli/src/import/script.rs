@@ -70,9 +70,11 @@ pub(super) async fn run(
         statements += check(name, text, &mut leftover).map_err(at(name))?;
     }
     if let Some(label) = leftover {
-        output::message(&format!(
-            "the dump never removes its temporary label {label}: is it cut off, or is a part missing?"
-        ));
+        let next = "name all its parts in one command; `query --autocommit --file` runs one as it is";
+        let name = scripts.last().map_or("", |(name, _)| name);
+        return Err(wrong(format!(
+            "{name}: the dump is cut off, since it never removes its temporary label {label}: copy it again, or {next}"
+        )));
     }
     let mut changes = Counters::new();
     if !options.dry_run {

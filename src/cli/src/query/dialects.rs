@@ -40,11 +40,14 @@ pub(crate) fn needless(statement: &str) -> Option<&'static str> {
 
 /// Notes the label by which a dump of ours, of APOC or of Memgraph finds its nodes, and forgets it when a statement removes it.
 pub(crate) fn track_temporary_label(statement: &str, label: &mut Option<&str>) {
-    let labels = ["`DUMP IMPORT LABEL`", "`UNIQUE IMPORT LABEL`", "__mg_vertex__"];
-    if let Some(named) =
-        labels.into_iter().find(|label| statement.contains(label)).filter(|_| !is_schema_command(statement))
-    {
+    const OWN: &str = "`DUMP IMPORT LABEL`";
+    let labels = [OWN, "`UNIQUE IMPORT LABEL`", "__mg_vertex__"];
+    let Some(named) = labels.into_iter().find(|label| statement.contains(label)) else { return };
+    if !is_schema_command(statement) {
         let is_removed = ["n", "u"].iter().any(|node| statement.contains(&format!("REMOVE {node}:{named}")));
         *label = (!is_removed).then_some(named);
+    } else if named == OWN && statement.starts_with("CREATE") {
+        // Ours begins with an index on it, and removes it even from an empty graph.
+        *label = Some(named);
     }
 }
