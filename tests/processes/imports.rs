@@ -1,6 +1,11 @@
 //! Imports into a cluster that has data, dumps, and scripts for the shell.
 
-use std::fs;
+mod round_trips;
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use serde_json::{Value as Json, json};
 
@@ -28,9 +33,12 @@ pub(crate) async fn rows(cluster: &Cluster, statement: &str) -> Json {
 async fn keys_update_what_they_name_and_never_merge_other_things() {
     let cluster = start().await;
     with_file(&cluster, "import --label Boat", "boats.csv", "id,name\n1,Heron").await.success();
-    for (command, file) in
-        [("import --label Dock", "id,name\n1,Quay"), ("import --label Dock --key dock", "dock,town\n1,Velm")]
-    {
+    for (command, file) in [
+        ("import --label Dock", "id,name\n1,Quay"),
+        ("import --label Dock", "id,town\n1,Velm"),
+        ("import --label Dock", "id\n1"),
+        ("import --label Dock --key dock", "dock,town\n1,Velm"),
+    ] {
         let refused = with_file(&cluster, command, "docks.csv", file).await;
         assert!(
             refused.code != 0 && refused.stderr.contains("line 2: the key \"1\" names :Dock here"),
@@ -38,8 +46,14 @@ async fn keys_update_what_they_name_and_never_merge_other_things() {
         );
     }
     with_file(&cluster, "import --label Dock --space dock", "docks.csv", "id,name\n1,Quay").await.success();
-    let added = with_file(&cluster, "import --label Old", "old.csv", "id\n1").await.success();
-    assert!(added.stderr.contains("they become one node"), "{added:?}");
+    for (file, why) in [("id,name\n1,Dawn", "another \"name\""), ("id,title\n1,Dawn", "other properties")] {
+        let refused = with_file(&cluster, "import", "films.csv", file).await;
+        assert!(
+            refused.code != 0 && refused.stderr.contains(why) && refused.stderr.contains("--space"),
+            "{refused:?}"
+        );
+    }
+    with_file(&cluster, "import --label Old --merge-labels", "old.csv", "id\n1").await.success();
     with_file(&cluster, "import --label Wreck --merge-labels", "wreck.csv", "id,name\n1,Egret")
         .await
         .success();
@@ -162,28 +176,73 @@ async fn a_repeated_import_adds_no_edge_after_a_revert_or_when_a_column_becomes_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_warns_of_nodes_without_keys_and_of_a_dump_that_is_cut_off() {
+async fn duplicates_and_a_dump_that_is_cut_off_are_refused() {
     let cluster = start().await;
-    rows(&cluster, "CREATE (:Boat {id: 1})").await;
-    for (command, file, is_warned) in [
-        ("import --label Dock --space dock", "id\n1", false),
-        ("import --label Boat", "id\n2", false),
-        ("import --label Boat", "id\n1", true),
+    rows(&cluster, "UNWIND range(1, 300) AS id CREATE (:Boat {id: id})-[:AT]->(:Quay {id: toString(id)})")
+        .await;
+    let many = (300..3000).fold("id".to_owned(), |text, id| format!("{text}\n{id}"));
+    for (command, file, is_refused) in [
+        ("import --label Dock --space dock", "id\n300", false),
+        ("import --label Dock --space wharf", "id\n300", false),
+        ("import --label Dock", "id\n300", true),
+        ("import --label Boat", "id\n301", false),
+        ("import --label Boat", "id\n302\n300", true),
+        ("import --label Boat --space boat", "id\n300", true),
+        ("import --label Quay --space quay", &many, true),
+        ("import --label Boat", "300 301", true),
+        ("import --label Boat --allow-duplicates", "id\n300", false),
     ] {
-        let told = with_file(&cluster, command, "n.csv", file).await.success().stderr;
-        assert_eq!(
-            told.contains("the cluster has a :Boat whose \"id\" is 1"),
-            is_warned,
-            "{command}: {told}"
-        );
+        let told = with_file(&cluster, command, "n", file).await;
+        let outcome = (told.code != 0, told.stderr.contains("whose \"id\" is 300"));
+        assert_eq!(outcome, (is_refused, is_refused), "{command}: {told:?}");
     }
+    assert_eq!(rows(&cluster, "MATCH (n) RETURN count(n)").await, json!([[604]]));
+    let visits = "from,to,day\n301,300,31 Jan 2024";
+    with_file(&cluster, "import --column-type day:string", "e.csv", visits).await.success();
+    let retyped = with_file(&cluster, "import", "e.csv", visits).await;
+    assert!(retyped.code != 0 && retyped.stderr.contains("--column-type day:string"), "{retyped:?}");
     let dump = cluster.command(&["export", "--format=cypher"]).await.success().stdout;
-    for (text, is_warned) in
-        [(dump.as_str(), false), (dump.split_inclusive(":commit\n").next().unwrap(), true)]
-    {
-        let told = with_file(&cluster, "import --dry-run", "d.cypher", text).await.success().stderr;
-        assert_eq!(told.contains("is it cut off"), is_warned, "{told}");
+    with_file(&cluster, "import --dry-run", "d.cypher", &dump).await.success();
+    for end in [";\n", ":commit\n"] {
+        let told = with_file(&cluster, "import", "d.cypher", dump.split_inclusive(end).next().unwrap()).await;
+        assert!(told.code != 0 && told.stderr.contains("is cut off"), "{told:?}");
     }
+    assert_eq!(rows(&cluster, "MATCH (n) RETURN count(n)").await, json!([[604]]));
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_csv_of_a_query_comes_back_through_import() {
+    let cluster = start().await;
+    let query = r#"RETURN 1 AS id, '+00 30' AS a, "'=1" AS b, 'to buy\n- milk' AS c, ' x ' AS d, "'tis" AS e, -1 AS f"#;
+    let text = cluster.command(&["query", query, "--output=csv"]).await.success().stdout;
+    with_file(&cluster, "import", "n.csv", &text).await.success();
+    let stored = rows(&cluster, "MATCH (n) RETURN n.id, n.a, n.b, n.c, n.d, n.e, n.f").await;
+    assert_eq!(stored, rows(&cluster, query).await);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_goes_on_after_a_repartitioning() {
+    let cluster = start().await;
+    let ring = (0..300).fold(String::new(), |text, id| format!("{text}{id} {} 1.0\n", (id + 1) % 300));
+    let switching = AtomicBool::new(true);
+    let switch = async {
+        for partitions in [3, 1, 4, 2, 3, 1] {
+            rows(&cluster, &format!("ALTER DATABASE neo4j SET OPTION partitions {partitions}")).await;
+        }
+        switching.store(false, Ordering::Relaxed);
+    };
+    let import = async {
+        while switching.load(Ordering::Relaxed) {
+            with_file(&cluster, "import --label Stop", "ring.edges", &ring).await.success();
+        }
+    };
+    tokio::join!(switch, import);
+    assert_eq!(
+        rows(&cluster, "MATCH (n)-[r]->() RETURN count(DISTINCT n), count(r)").await,
+        json!([[300, 300]])
+    );
     cluster.finish();
 }
 

@@ -30,6 +30,18 @@ impl Client {
         request
     }
 
+    /// A new client of the same database, which may scan the partitions that a repartitioning has made.
+    #[doc(hidden)]
+    pub async fn in_current_layout(&self) -> Result<Self, ClusterError> {
+        let signature = self.shared.channels.signature.clone();
+        let client = Self::unconnected(self.addresses_to_try(), self.shared.options.clone(), signature)?;
+        if let Some(name) = self.shared.database.get() {
+            client.shared.database.get_or_init(|| name.clone());
+        }
+        client.refresh().await?;
+        Ok(client)
+    }
+
     /// Makes an idempotent call of a load, at one node after the other.
     #[doc(hidden)]
     pub async fn call_load<T, F>(

@@ -31,6 +31,7 @@ use kotoba_rpc::{
 use serde_json::json;
 use tokio::sync::mpsc;
 
+pub(super) use self::parquet::LOSSES_KEY;
 use super::{
     args::{Consistency, ExportArgs},
     connect::connect,
@@ -242,7 +243,9 @@ impl Line {
     }
 
     fn write_apoc(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
-        let (properties, entity) = (self.content(), self.entity);
+        // Without `types`, `import` could not tell a string from one of APOC's dates, or a map from one of its points.
+        let properties = self.content() + if self.marks.types.is_empty() { r#","types":{}"# } else { "" };
+        let entity = self.entity;
         if entity.kind == Kind::Node.name() {
             let id = json!(names.call(entity.cid, entity.key));
             return writeln!(out, r#"{{"type":"node","id":{id},"properties":{properties}}}"#);

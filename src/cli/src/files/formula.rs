@@ -37,6 +37,21 @@ pub(crate) fn unguard(text: &str) -> String {
         .collect()
 }
 
+/// Like [`guard`], but a text that looks like no formula, guarded or not, stays as it is.
+pub(crate) fn guard_formulas(text: &str) -> String {
+    text.split_inclusive(DIVIDERS).flat_map(|part| [if needs_guard(part) { "'" } else { "" }, part]).collect()
+}
+
+pub(crate) fn unguard_formulas(text: &str) -> String {
+    let parts = text.split_inclusive(DIVIDERS);
+    parts.map(|part| part.strip_prefix('\'').filter(|_| needs_guard(part)).unwrap_or(part)).collect()
+}
+
+/// For each part that looks like a formula, whether it has a guard.
+pub(crate) fn guards(text: &str) -> impl Iterator<Item = bool> {
+    text.split_inclusive(DIVIDERS).filter(|part| needs_guard(part)).map(|part| part.starts_with('\''))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -48,7 +63,10 @@ mod tests {
         fn no_part_is_a_formula_and_the_text_comes_back(text in "[a=+@;' \t\n\"-]{0,8}") {
             let guarded = guard(&text);
             prop_assert!(!guarded.split(DIVIDERS).any(is_formula), "{guarded:?}");
-            prop_assert_eq!(unguard(&guarded), text);
+            prop_assert_eq!(&unguard(&guarded), &text);
+            let guarded = guard_formulas(&text);
+            prop_assert!(!guarded.split(DIVIDERS).any(is_formula) && guards(&guarded).all(|it| it), "{guarded:?}");
+            prop_assert_eq!(unguard_formulas(&guarded), text);
         }
     }
 }

@@ -74,9 +74,12 @@ pub(super) struct Options {
     /// The ID space of the edges' target nodes, if it differs from `--space`.
     #[arg(long, value_name = "NAME")]
     pub(super) to_space: Option<String>,
-    /// Adds a file's labels to nodes of the same key even if those appear to be different entities.
+    /// Updates the nodes of the same keys even if their labels or properties suggest other entities.
     #[arg(long)]
     pub(super) merge_labels: bool,
+    /// Creates nodes and edges even if the cluster seems to have them: without their keys, or with their dates as strings.
+    #[arg(long)]
+    pub(super) allow_duplicates: bool,
     /// What to do if an edge names a node that does not exist [default: create for edge lists, else refuse].
     #[arg(long, value_enum, value_name = "WHAT")]
     pub(super) missing_nodes: Option<Missing>,
@@ -89,13 +92,13 @@ pub(super) struct Options {
     /// The type of a column or property, like zip:string or born:date [default: inferred from its cells].
     #[arg(long = "column-type", value_name = "NAME:TYPE", value_parser = column_type)]
     pub(super) column_types: Vec<(String, Type)>,
-    /// A string that marks a missing value, like NA or '\N' [default: the usual ones, among numbers only].
+    /// A string that marks a missing value, like NA or '\N' [default: the usual ones, among numbers, booleans and dates].
     #[arg(long = "null", value_name = "MARK", allow_hyphen_values = true)]
     pub(super) null_marks: Vec<String>,
-    /// Whether 01/02/2024 begins with the day or the month.
+    /// Whether 01/02/2024 begins with the day or the month [default: inferred from the dates].
     #[arg(long, value_enum, value_name = "ORDER")]
     pub(super) date_order: Option<DateOrder>,
-    /// The field separator of CSV: one character, or `tab` [default: inferred from the header].
+    /// The field separator of CSV and edge lists: one character, or `tab` [default: inferred from the header].
     #[arg(long, value_name = "SIGN", value_parser = separator)]
     pub(super) separator: Option<u8>,
     /// How CSV quotes its cells [default: inferred from the rows].
@@ -110,7 +113,7 @@ pub(super) struct Options {
     /// How far a compressed file may expand, like 20GiB [default: 100 times its size, or 256MiB if that is more].
     #[arg(long, value_name = "SIZE")]
     pub(super) max_unpacked: Option<Size>,
-    /// The files' encoding, like windows-1251 or shift_jis [default: inferred from content].
+    /// The encoding of files without a byte order mark, like windows-1252 or shift_jis [default: UTF-8].
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,
     /// Which of the columns that flags name a file has had, once any was looked at for them.

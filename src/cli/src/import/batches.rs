@@ -32,11 +32,7 @@ pub(super) struct Batcher<'s> {
 }
 
 impl<'s> Batcher<'s> {
-    pub(super) fn new(
-        cluster: &Cluster<'_>,
-        input: Steps<'s>,
-        files: &'s Files,
-    ) -> Result<Self, ClusterError> {
+    pub(super) fn new(cluster: &Cluster, input: Steps<'s>, files: &'s Files) -> Result<Self, ClusterError> {
         let client = cluster.takes_batches.then(|| cluster.client.session(None)).transpose()?;
         let blocks_max = (BATCH_BLOCKS_MAX / 2).min(BLOCKS_PER_PARTITION * cluster.partitions as usize);
         let (request_id, steps, blocks, bytes, refused) = Default::default();

@@ -1,6 +1,4 @@
 //! Key collisions: a file's keys name nodes of the cluster that stand for something else.
-//!
-//! Tables that number their rows from 1 collide in their first rows, so a sample of each file decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,103 +10,115 @@ use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
 
 use super::{
     IN_FLIGHT,
-    load::{Load, Record},
+    load::{Load, Place, Record},
     spill_map::key_hash,
     spools::Spools,
 };
 use crate::{
     entity::marks_of,
     files::{at, wrong},
+    progress::Count,
 };
 
-/// Nodes that are compared for each file and set of labels, and in all.
-const SAMPLE: usize = 64;
-const SAMPLES_MAX: usize = 4096;
-const ADVICE: &str = "--space NAME gives a file its own keys";
+const ADVICE: &str = "--space NAME gives a file its own keys, and --merge-labels says that they are one node";
 
-#[derive(Debug, PartialEq, Eq)]
-enum Collision {
-    /// The labels differ, and so does this.
-    Certain(String),
-    Possible(String),
+/// A node of a file or of the cluster.
+struct Node {
+    labels: BTreeSet<String>,
+    properties: Properties,
 }
 
+/// The nodes of a file whose labels do not tell whether they are the cluster's.
+struct Overlap {
+    /// The first of them, and what is said about it.
+    first: (Place, String),
+    /// The names of their properties beside the key: in the file, and in the cluster.
+    names: [BTreeSet<String>; 2],
+}
+
+/// Compares each node that would be updated.
 pub(super) async fn check(
     client: &Client,
     load: &mut Load<Spools>,
     partitions: u32,
 ) -> Result<(), ClusterError> {
-    let (mut samples, mut counts) = (Vec::new(), BTreeMap::new());
-    for record in load.sink.nodes.read()? {
+    let Load { files, sink: Spools { nodes, named, .. }, .. } = load;
+    let (named, mut progress) = (&*named, Count::new("nodes compared with the cluster's"));
+    let compare = |record: Result<Record<String>, ClusterError>| async move {
         let record = record?;
-        let count = counts.entry((record.place.file(), record.marks.labels.clone())).or_insert(0);
-        if *count == SAMPLE {
-            continue;
-        }
-        let known = load.sink.named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
-        if let Some((there, _)) = known.there.filter(|(there, _)| known.new != Some(*there)) {
-            *count += 1;
-            samples.push((record, Cid::from_digest(there)));
-        }
-        if samples.len() == SAMPLES_MAX || counts.len() > SAMPLES_MAX {
-            break;
-        }
-    }
-    let compare = |(record, there): (Record<String>, Cid)| async move {
+        let known = named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
+        let there = known.there.map(|(there, _)| there).filter(|there| known.new != Some(*there));
+        // A CID names one node in any file.
+        let Some(there) = there.map(Cid::from_digest).filter(|there| record.name.parse() != Ok(*there))
+        else {
+            return Ok(None);
+        };
         let from =
             ReadFrom { partition: Some(partition_of(&there.to_bytes(), partitions)), ..ReadFrom::default() };
         let Some(node) = client.entity(&there.to_string(), from.clone()).await? else { return Ok(None) };
-        let (labels, properties) =
-            (marks_of(client, &node, from).await?.labels, properties_from_wire(node.properties)?);
-        let found =
-            collision(&record.name, (&record.marks.labels, &record.properties()?), (&labels, &properties));
-        Ok::<_, ClusterError>(found.map(|found| (record.place, found)))
+        let labels = marks_of(client, &node, from).await?.labels;
+        let old = Node { labels, properties: properties_from_wire(node.properties)? };
+        let new = Node { properties: record.properties()?, labels: record.marks.labels };
+        Ok::<_, ClusterError>(Some((record.place, record.name, [new, old])))
     };
-    let (mut found, mut possible) = (stream::iter(samples).map(compare).buffered(IN_FLIGHT), BTreeMap::new());
-    while let Some(found) = found.try_next().await? {
-        match found {
-            Some((place, Collision::Certain(what))) => {
-                let what = format!("{what}: {ADVICE}, and --merge-labels says that they are one node");
-                return Err(at(load.files.name(place))(wrong(what)));
-            }
-            Some((place, Collision::Possible(what))) => {
-                _ = possible.entry(place.file()).or_insert((place, what));
-            }
-            None => {}
+    let refusal = |(place, what): (Place, String)| at(files.name(place))(wrong(format!("{what}: {ADVICE}")));
+    let (mut pairs, mut overlaps) =
+        (stream::iter(nodes.read()?).map(compare).buffered(IN_FLIGHT), BTreeMap::new());
+    while let Some(pair) = pairs.try_next().await? {
+        progress.one_more();
+        let Some((place, key, pair)) = pair.filter(|(_, _, pair)| !is_same_kind(pair)) else { continue };
+        if let Some(what) = collision(&key, &pair) {
+            return Err(refusal((place, what)));
+        }
+        let overlap = overlaps
+            .entry(place.file())
+            .or_insert_with(|| Overlap { first: (place, describe(&key, &pair)), names: Default::default() });
+        for (names, node) in overlap.names.iter_mut().zip(&pair) {
+            let keys = key_columns(&key, &node.properties);
+            names.extend(node.properties.keys().filter(|name| !keys.contains(name)).cloned());
         }
     }
-    for (place, what) in possible.into_values() {
-        let notice = format!("{}: {what}, and they become one node; {ADVICE}", load.files.name(place));
-        load.tell(notice);
+    let is_unrelated = |Overlap { names: [new, old], .. }: &Overlap| {
+        !new.is_empty() && !old.is_empty() && new.is_disjoint(old)
+    };
+    match overlaps.into_values().find(is_unrelated) {
+        Some(Overlap { first: (place, what), .. }) => {
+            Err(refusal((place, format!("{what}, which has other properties"))))
+        }
+        None => Ok(()),
     }
-    Ok(())
 }
 
-type Node<'n> = (&'n BTreeSet<String>, &'n Properties);
+/// Whether both have labels, and one has all those of the other.
+fn is_same_kind([new, old]: &[Node; 2]) -> bool {
+    !new.labels.is_disjoint(&old.labels)
+        && (new.labels.is_subset(&old.labels) || old.labels.is_subset(&new.labels))
+}
 
-fn collision(key: &str, (labels, properties): Node<'_>, (old_labels, old): Node<'_>) -> Option<Collision> {
-    if !labels.is_disjoint(old_labels) {
-        return None;
-    }
-    let name = |labels: &BTreeSet<String>| match labels.is_empty() {
+fn describe(key: &str, pair: &[Node; 2]) -> String {
+    let [new, old] = pair.each_ref().map(|node| match node.labels.is_empty() {
         true => "a node without a label".to_owned(),
-        false => labels.iter().flat_map(|label| [":", label]).collect(),
-    };
-    let what =
-        format!("the key {key:?} names {} here, and {} in the cluster", name(labels), name(old_labels));
-    let (own, other) = (key_columns(key, properties), key_columns(key, old));
+        false => node.labels.iter().flat_map(|label| [":", label]).collect(),
+    });
+    format!("the key {key:?} names {new} here, and {old} in the cluster")
+}
+
+/// What speaks against their being one node.
+fn collision(key: &str, pair @ [new, old]: &[Node; 2]) -> Option<String> {
+    let (own, other) = (key_columns(key, &new.properties), key_columns(key, &old.properties));
     let other_column = own.first().zip(other.first()).filter(|_| own.is_disjoint(&other));
-    let other_column =
-        other_column.map(|(own, other)| format!("{what}, whose key is its {other:?} and not {own:?}"));
-    let overwritten = properties.iter().find(|(name, value)| old.get(*name).is_some_and(|old| old != *value));
-    let overwritten = overwritten.map(|(name, _)| format!("{what}, which has another {name:?}"));
-    match (labels.is_empty(), old_labels.is_empty()) {
-        (true, true) => other_column.map(Collision::Possible),
-        (false, false) => {
-            Some(other_column.or(overwritten).map_or(Collision::Possible(what), Collision::Certain))
-        }
-        _ => other_column.or(overwritten).map(Collision::Possible),
-    }
+    let overwritten = new.properties.iter().find(|(name, value)| {
+        !own.contains(name) && old.properties.get(*name).is_some_and(|old| old != *value)
+    });
+    let are_labelled = [new, old].map(|node| !node.labels.is_empty());
+    let why = match (other_column, overwritten) {
+        (Some((own, other)), _) => format!(", whose key is its {other:?} and not {own:?}"),
+        // Without any labels, that is how a file updates its nodes.
+        (None, Some((name, _))) if are_labelled != [false; 2] => format!(", which has another {name:?}"),
+        _ if are_labelled == [true; 2] && new.labels.is_disjoint(&old.labels) => String::new(),
+        _ => return None,
+    };
+    Some(describe(key, pair) + &why)
 }
 
 /// The properties that repeat a node's key.

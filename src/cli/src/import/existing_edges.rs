@@ -1,7 +1,8 @@
 //! Finds the cluster's edges that stand for edges of the files under another identity.
 //!
 //! - An edge with a key is updated like a node. The key counts among the edges of one type between two nodes. If several in the files
-//!   or in the cluster share one, an edge is only found by its whole first content, like one without a key.
+//!   or in the cluster share one, an edge is only found by its whole first content, like one without a key. An edge's CID
+//!   serves as its key too.
 //! - An edge is not created beside an equal one that `db.revert` has restored, or that has `1` where the file now has `1.0`.
 
 use std::collections::BTreeMap;
@@ -302,6 +303,12 @@ impl ExistingEdges {
             if is_exact && !pair.has_keys {
                 edges.push((identity, id));
                 continue;
+            }
+            if pair.has_keys {
+                edges.push((
+                    Group::Key(source.digest(), &label, target.digest(), &neighbor.edge).key_hash(),
+                    id,
+                ));
             }
             // Only an edge's first block has its key.
             let Some(first) = client.block(&neighbor.edge, from.clone()).await? else { continue };

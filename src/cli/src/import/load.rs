@@ -18,6 +18,7 @@ use kotoba_rpc::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    formats::{ApocTimes, ColumnTypes},
     rejects::Rejects,
     spill_map::{KeyHash, key_hash},
 };
@@ -135,6 +136,8 @@ pub(super) struct Load<S: ?Sized = dyn Sink> {
     told: BTreeSet<(usize, &'static str)>,
     /// The properties of each file that were reported to look like dates.
     date_properties: BTreeSet<(usize, String)>,
+    pub(super) column_types: ColumnTypes,
+    pub(super) apoc_times: ApocTimes,
     pub(super) is_quiet: bool,
     /// Files of Cypher, which are run instead of read.
     pub(super) scripts: Vec<(String, Text)>,
@@ -154,6 +157,8 @@ impl<S: Sink> Load<S> {
             notices: Vec::new(),
             told: BTreeSet::new(),
             date_properties: BTreeSet::new(),
+            column_types: ColumnTypes::default(),
+            apoc_times: ApocTimes::default(),
             is_quiet: false,
             scripts: Vec::new(),
             surveyed: Count::new("rows surveyed"),

@@ -21,6 +21,7 @@ mod offline;
 mod pages;
 mod parallel;
 mod rejects;
+mod retyped_edges;
 mod script;
 mod spill_map;
 mod spools;
@@ -34,11 +35,11 @@ use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, no_marks};
 use kotoba_graph::{Change, Cid};
 use kotoba_query::Map;
-use kotoba_rpc::error::ClusterError;
+use kotoba_rpc::{error::ClusterError, net::database::repartitioned};
 use kotoba_storage::sort::Sorter;
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::{
     args::ImportArgs, formats::cargo_metadata::to_lines as lines_of_cargo_metadata, load::identity_of_node,
@@ -62,6 +63,8 @@ use super::{
 /// Reads of single entities at a time.
 const IN_FLIGHT: usize = 64;
 const ORACLE_WAIT: Duration = Duration::from_secs(5);
+/// Not all nodes learn of a repartitioning at the same moment.
+const SWITCH_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const GO_ON: &str = "what is written stays, and the same command resumes behind it";
 
 pub(super) async fn run(args: ImportArgs) -> Result<ExitCode, ClusterError> {
@@ -194,7 +197,7 @@ pub(super) async fn import_text(
 async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> Result<Report, ClusterError> {
     let fsyncs_before = fsyncs(client).await?;
     let mut cluster = Cluster {
-        client,
+        client: client.clone(),
         partitions: client.partitions().await?,
         takes_marks: client.takes_marks().await?,
         takes_batches: false,
@@ -207,19 +210,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
             && client.status().await?.feature_level >= FeatureLevel::COMMIT_IDS.number();
     }
     let began = Instant::now();
-    let has_matches = matching::find(client, load, cluster.partitions).await?;
-    // Otherwise every name is that of a new node.
-    if has_matches || load.sink.edges.count() > 0 {
-        matching::check(load, options.missing_nodes == Some(Missing::Skip))?;
-    }
-    if has_matches && !options.merge_labels {
-        collisions::check(client, load, cluster.partitions).await?;
-    }
-    duplicates::warn(client, load, cluster.partitions).await?;
-    let mut existing = match has_matches && cluster.takes_marks {
-        true => ExistingEdges::find(client, &mut load.sink, cluster.partitions).await?,
-        false => None,
-    };
+    let mut existing = compare_in_one_layout(&mut cluster, load, options).await?;
 
     let Load { files, skipped, rejects, sink: Spools { nodes, implied, edges, named, .. }, .. } = load;
     let (files, named, counts) = (&*files, &*named, [nodes.count() + implied.count(), edges.count()]);
@@ -273,6 +264,50 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
         |(id, count): (String, u64)| count.saturating_sub(fsyncs_before.get(&id).copied().unwrap_or(0));
     let fsyncs = fsyncs(client).await?.into_iter().map(during).sum();
     Ok(Report { nodes, edges, acknowledged, seconds, fsyncs })
+}
+
+/// Repeats [`compare`] if the database is repartitioned meanwhile. Writes outlast that, but scans of partitions do not.
+async fn compare_in_one_layout(
+    cluster: &mut Cluster,
+    load: &mut Load<Spools>,
+    options: &Options,
+) -> Result<Option<ExistingEdges>, ClusterError> {
+    loop {
+        match compare(cluster, load, options).await {
+            Err(error) if error.what().contains(&*repartitioned().what()) => {
+                sleep(SWITCH_PAUSE).await;
+                cluster.client = cluster.client.in_current_layout().await?;
+                cluster.partitions = cluster.client.partitions().await?;
+            }
+            compared => return compared,
+        }
+    }
+}
+
+/// Finds what the cluster has of the files, and refuses what would merge or duplicate nodes.
+async fn compare(
+    Cluster { client, partitions, takes_marks, .. }: &Cluster,
+    load: &mut Load<Spools>,
+    options: &Options,
+) -> Result<Option<ExistingEdges>, ClusterError> {
+    let has_matches = matching::find(client, load, *partitions).await?;
+    // Otherwise every name is that of a new node.
+    if has_matches || load.sink.edges.count() > 0 {
+        matching::check(load, options.missing_nodes == Some(Missing::Skip))?;
+    }
+    if has_matches && !options.merge_labels {
+        collisions::check(client, load, *partitions).await?;
+    }
+    if load.has_marks && !options.allow_duplicates {
+        duplicates::check(client, load, *partitions).await?;
+        if has_matches {
+            retyped_edges::check(client, load).await?;
+        }
+    }
+    match has_matches && *takes_marks {
+        true => ExistingEdges::find(client, &mut load.sink, *partitions).await,
+        false => Ok(None),
+    }
 }
 
 /// Counts and lists the edges that were not sent, in the order of the files.

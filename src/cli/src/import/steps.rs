@@ -119,7 +119,7 @@ impl Step {
         Ok(self)
     }
 
-    fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster<'_>) -> Job {
+    fn into_job(self, id: u64, Cluster { partitions, takes_marks, .. }: &Cluster) -> Job {
         let (cid, properties) = (self.node.to_string(), to_wire(self.content.properties));
         let is_update = matches!(self.action, Action::Update { .. } | Action::UpdateEdge { .. });
         let kind = match self.action {
@@ -142,7 +142,7 @@ impl Step {
     }
 
     /// What it would do.
-    async fn foresee(self, Cluster { client, partitions, .. }: &Cluster<'_>) -> Result<Change, ClusterError> {
+    async fn foresee(self, Cluster { client, partitions, .. }: &Cluster) -> Result<Change, ClusterError> {
         let from = ReadFrom {
             partition: Some(partition_of(&self.node.to_bytes(), *partitions)),
             ..ReadFrom::default()
@@ -187,8 +187,8 @@ impl Step {
 }
 
 /// Where the writes go.
-pub(super) struct Cluster<'c> {
-    pub(super) client: &'c Client,
+pub(super) struct Cluster {
+    pub(super) client: Client,
     pub(super) partitions: u32,
     pub(super) takes_marks: bool,
     pub(super) takes_batches: bool,
@@ -207,7 +207,7 @@ fn locked(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
     answers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Cluster<'_> {
+impl Cluster {
     pub(super) async fn foresee(
         &self,
         steps: Steps<'_>,

@@ -1,5 +1,6 @@
 //! Files of every format, and what they are read as.
 
+mod doubts;
 mod inference;
 mod parquet;
 
@@ -72,7 +73,7 @@ fn a_table_means_the_same_however_it_was_saved() {
     for bytes in [
         clean.as_bytes(),
         &wide,
-        b"sep=;\r\nPeople;;;\r\n\r\nid;name;size;zip;\r\n1;\xc4nne, Jr.;1.234,5;01067;\r\n;;;;\r\n2;Bob;;10115;\r\nTotal;;1.234,5",
+        "sep=;\r\nPeople;;;\r\n\r\nid;name;size;zip;\r\n1;Änne, Jr.;1.234,5;01067;\r\n;;;;\r\n2;Bob;;10115;\r\nTotal;;1.234,5".as_bytes(),
         "id , name, size, zip\r1, \"Änne, Jr.\", \"1,234.5\", 01067\r  \r2, Bob , \"\", 10115".as_bytes(),
         "zip\tid\tname\tsize\n01067\t1\tÄnne, Jr.\t1.2345E+03\n10115\t2\tBob\n".as_bytes(),
     ] {
@@ -92,7 +93,7 @@ fn the_files_of_neo4j_have_types_spaces_and_headers_of_their_own() {
     let files: [(&str, &[u8]); 4] = [
         ("head.csv", b"id:ID(P),name,age:int,t:string[],born:date,:LABEL,x:IGNORE"),
         ("1.csv", b"a,,,,,,\nb,\"\",9007199254740993,x;y,19841011,A;B,z"),
-        ("2.csv", b"c,\"first\n\"\"second\"\" line\""),
+        ("2.csv", b"c,\"first\n\"\"second\"\" line\"\n"),
         ("edges.csv", b":START_ID(P)|:END_ID(P)|:TYPE\na|b|K\na|b|K\n"),
     ];
     let expected = [
@@ -238,7 +239,7 @@ fn what_is_wrong_is_named_with_its_place() {
         (b"id,n\r\n1,x\r\n2,\"y\r\n3,z", "line 3: a quotation mark"),
         (b"id,n\n1,x,y", "line 2: 3 cells"),
         (b"id;n\n1;1.234", "--decimal"),
-        (b"id,groups,weight\na,\"1,2\",1.250", "--decimal"),
+        (b"id,groups,weight\na,\"1,02\",1.250", "--decimal"),
         (b"# c\n1,2,3\n1,,5", "line 3: an end"),
         (br#"{"node":"a","properties":{"x":5},"types":{"x":"int"}}"#, "is no int"),
         (br#"{"node":"a","properties":{"x":"19841011"},"types":{"x":"date"}}"#, "is no date"),

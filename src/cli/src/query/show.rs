@@ -108,21 +108,18 @@ pub(super) fn footer(rows: usize, summary: &v1::Summary, took: Duration) -> Stri
 }
 
 fn csv(rows: &[Vec<Value>]) -> String {
-    let (mut writer, mut text) = (csv_core::Writer::new(), Vec::new());
-    for row in rows {
-        let (cells, mut end) = (row.iter().map(cell).collect::<Vec<_>>(), text.len());
-        // At worst every byte is a quote; each cell, or an empty row, adds two more and a separator.
-        text.resize(end + 3 + cells.iter().map(|cell| 2 * cell.len() + 3).sum::<usize>(), 0);
-        for (column, cell) in cells.iter().enumerate() {
-            if column > 0 {
-                end += writer.delimiter(&mut text[end..]).1;
-            }
-            end += writer.field(cell.as_bytes(), &mut text[end..]).2;
-        }
-        end += writer.terminator(&mut text[end..]).1;
-        text.truncate(end);
-    }
-    String::from_utf8(text).expect("only texts were written")
+    let quoted = |value: &Value| {
+        let text = cell(value);
+        // Readers take the blanks around a cell for layout, unless it is in quotes.
+        let is_plain = text.trim() == text && !text.contains([',', '"', '\r', '\n']);
+        if is_plain { text } else { format!("\"{}\"", text.replace('"', "\"\"")) }
+    };
+    let line = |row: &Vec<Value>| match Vec::from_iter(row.iter().map(quoted)).join(",") {
+        // An empty line is no row.
+        line if line.is_empty() => "\"\"\n".to_owned(),
+        line => line + "\n",
+    };
+    rows.iter().map(line).collect()
 }
 
 /// A cell of a CSV file. A spreadsheet would run one that begins like a formula, unless it is a number.
@@ -131,9 +128,7 @@ fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::Integer(_) | Value::Float(_) => text,
-        // Nothing reads it back, so it needs no second one.
-        _ if text.starts_with('\'') => formula::guard(&text).split_off(1),
-        _ => formula::guard(&text),
+        _ => formula::guard_formulas(&text),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kotoba_query::{DateTime, LocalDateTime, Value, temporal};
+use kotoba_query::{DateTime, LocalDateTime, Value, Zone, temporal};
 use kotoba_rpc::wire::json::to_json;
 use parquet::{
     basic::{LogicalType, Repetition, TimeUnit, Type as Physical},
@@ -36,6 +36,11 @@ pub(super) struct Column {
     is_list: Option<bool>,
     /// Of the values, or of the items of lists. `None` before the first one.
     scalar: Option<Scalar>,
+    has_integers: bool,
+    /// A date-time is not in UTC.
+    has_zones: bool,
+    /// The type of the temporal values. `string` if they have several.
+    temporal: Option<&'static str>,
 }
 
 impl Scalar {
@@ -92,6 +97,40 @@ impl Column {
         }
         let items = if let Value::List(items) = value { &items[..] } else { std::slice::from_ref(value) };
         self.scalar = items.iter().map(Scalar::of).chain(self.scalar).reduce(Scalar::with);
+        for item in items {
+            self.has_integers |= matches!(item, Value::Integer(_));
+            self.has_zones |=
+                matches!(item, Value::DateTime(DateTime { zone, .. }) if *zone != Zone::Offset(0));
+            if let Some(kind) = temporal_type(item) {
+                self.temporal =
+                    Some(if self.temporal.is_none_or(|other| other == kind) { kind } else { "string" });
+            }
+        }
+    }
+
+    /// Why its values do not come back as they were.
+    pub(super) fn loss(self) -> Option<&'static str> {
+        match self.scalar() {
+            Scalar::Float if self.has_integers => Some("has integers as floats"),
+            Scalar::Timestamp if self.has_zones => Some("has lost its time zones"),
+            Scalar::Temporal => Some("has temporal values as text"),
+            Scalar::Json => Some("has points, maps or mixed types as JSON text"),
+            _ => None,
+        }
+    }
+
+    /// The type of `import` that comes closest to its values.
+    pub(super) fn type_name(self) -> String {
+        let scalar = match self.scalar() {
+            Scalar::Boolean => "boolean",
+            Scalar::SmallInteger | Scalar::Integer => "int",
+            Scalar::Float => "float",
+            Scalar::Text | Scalar::Bytes | Scalar::Json => "string",
+            Scalar::Date | Scalar::LocalTimestamp | Scalar::Timestamp | Scalar::Temporal => {
+                self.temporal.unwrap_or("string")
+            }
+        };
+        format!("{scalar}{}", if self.has_lists() { "[]" } else { "" })
     }
 
     fn scalar(self) -> Scalar {
@@ -209,4 +248,16 @@ fn integer(value: &Value) -> Option<i64> {
 
 fn days(value: &Value) -> Option<i32> {
     if let Value::Date(date) = value { date.days.try_into().ok() } else { None }
+}
+
+fn temporal_type(value: &Value) -> Option<&'static str> {
+    Some(match value {
+        Value::Date(_) => "date",
+        Value::LocalTime(_) => "localtime",
+        Value::Time(_) => "time",
+        Value::LocalDateTime(_) => "localdatetime",
+        Value::DateTime(_) => "datetime",
+        Value::Duration(_) => "duration",
+        _ => return None,
+    })
 }

@@ -21,6 +21,8 @@ use self::table::Table;
 use super::scan;
 use crate::{files::private, output, progress::Count};
 
+/// The entry of a file's metadata that says, as JSON, which columns do not hold their properties as they were.
+pub(crate) const LOSSES_KEY: &str = "kotoba.losses";
 /// The table of the nodes without a label. No label is empty.
 const UNLABELLED: &str = "";
 /// Bytes of a file's name without its number and extension.

@@ -7,11 +7,12 @@ use kotoba_rpc::error::ClusterError;
 use parquet::{
     basic::Compression,
     errors::ParquetError,
-    file::{properties::WriterProperties, writer::SerializedFileWriter},
+    file::{metadata::KeyValue, properties::WriterProperties, writer::SerializedFileWriter},
     schema::types::Type,
 };
+use serde_json::json;
 
-use super::{UniqueNames, column::Column, unwritable};
+use super::{LOSSES_KEY, UniqueNames, column::Column, unwritable};
 use crate::{files::spool::Spool, progress::Count};
 
 /// A row group ends at this many rows, or bytes of values in memory.
@@ -67,10 +68,22 @@ impl Table {
             own.chain(self.properties.iter().map(|(name, column)| (&**name, column))),
             UniqueNames::default(),
         );
-        let fields =
-            columns.map(|(name, column)| column.field(&names.take(name))).collect::<Result<_, _>>()?;
+        let (mut fields, mut losses) = (Vec::new(), serde_json::Map::new());
+        for (wanted, column) in columns {
+            let name = names.take(wanted);
+            fields.push(column.field(&name)?);
+            let renamed = || (name != wanted).then(|| format!("was the property {wanted:?}"));
+            if let Some(loss) = column.loss().map(str::to_owned).or_else(renamed) {
+                losses.insert(name, json!({ "loss": loss, "type": column.type_name() }));
+            }
+        }
+        let losses = (!losses.is_empty())
+            .then(|| vec![KeyValue::new(LOSSES_KEY.to_owned(), json!(losses).to_string())]);
         let schema = Type::group_type_builder("schema").with_fields(fields).build()?;
-        let options = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+        let options = WriterProperties::builder()
+            .set_compression(Compression::SNAPPY)
+            .set_key_value_metadata(losses)
+            .build();
         SerializedFileWriter::new(file, Arc::new(schema), Arc::new(options))
     }
 }

@@ -99,7 +99,12 @@ impl Type {
             )),
             false => wrong(format!("{text:?} is no {what}")),
         };
-        let digits = || digits(text.trim(), notation.decimal).unwrap_or_else(|| text.trim().to_owned());
+        let digits = || {
+            let (text, decimal) = (text.trim(), notation.decimal);
+            digits(text, decimal)
+                .or_else(|| negative_digits(text, decimal))
+                .unwrap_or_else(|| text.to_owned())
+        };
         Ok(match self {
             Self::Text => (text.into(), None),
             Self::Int => {
@@ -164,6 +169,9 @@ pub(super) fn truth(text: &str) -> Option<bool> {
 
 /// A number as programs write it, where the text is one as people do. With a zero or a plus in front it is a code.
 pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
+    if text.contains(|it| as_ascii(it) != it) {
+        return digits(&String::from_iter(text.chars().map(as_ascii)), decimal);
+    }
     let (sign, between) = match decimal {
         Decimal::Point => ('.', ','),
         Decimal::Comma => (',', '.'),
@@ -199,6 +207,22 @@ pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
         digits.parse().is_ok_and(f64::is_finite)
     };
     fits.then_some(digits)
+}
+
+/// Typeset text has a minus sign of its own, and East Asian text full-width digits.
+fn as_ascii(character: char) -> char {
+    match character {
+        '−' | '－' => '-',
+        '．' => '.',
+        '０'..='９' => char::from_digit(u32::from(character) - u32::from('０'), 10).unwrap_or(character),
+        _ => character,
+    }
+}
+
+/// A negative number as accountants write it, `(5)` or `5-`, as programs do.
+pub(super) fn negative_digits(text: &str, decimal: Decimal) -> Option<String> {
+    let size = text.strip_suffix('-').or_else(|| text.strip_prefix('(')?.strip_suffix(')'))?;
+    digits(&format!("-{size}"), decimal)
 }
 
 /// Its system's number and its coordinates.

@@ -1,7 +1,10 @@
 //! Dates as people write them. The order of day and month is never guessed.
 
+use std::collections::BTreeSet;
+
 use kotoba_rpc::{error::ClusterError, wire::marks::stored_time};
 
+use super::survey::Example;
 use crate::{files::wrong, import::args::DateOrder};
 
 const MONTHS: [&str; 12] = [
@@ -18,12 +21,80 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+const ORDERS: [DateOrder; 2] = [DateOrder::Dmy, DateOrder::Mdy];
+/// So many cells decide whether a column of texts has mostly dates.
+const SAMPLE: u64 = 1000;
+
+/// What the cells of a column are as dates.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Dates {
+    sampled: u64,
+    count: u64,
+    pub(super) first: Option<Example>,
+    /// The first cell that is no date.
+    pub(super) other: Option<Example>,
+    /// The first cell that is another date in each order.
+    pub(super) first_ambiguous: Option<Example>,
+    pub(super) first_without_century: Option<Example>,
+    /// For each of [`ORDERS`]: a cell is no date in it.
+    is_excluded: [bool; 2],
+    kinds: BTreeSet<&'static str>,
+}
+
+impl Dates {
+    pub(super) fn note(&mut self, line: u64, text: &str) {
+        if self.other.is_some() && self.sampled >= SAMPLE {
+            return;
+        }
+        self.sampled += 1;
+        let example = || (line, text.to_owned());
+        let Some((parts, (kind, fits))) = Parts::of(text).and_then(|parts| Some((parts, parts.check()?)))
+        else {
+            self.other.get_or_insert_with(example);
+            return;
+        };
+        self.count += 1;
+        self.kinds.insert(kind);
+        self.first.get_or_insert_with(example);
+        self.is_excluded = [0, 1].map(|order| self.is_excluded[order] || !fits[order]);
+        if parts.is_ambiguous && fits == [true; 2] {
+            self.first_ambiguous.get_or_insert_with(example);
+        }
+        if parts.year.len() < 4 {
+            self.first_without_century.get_or_insert_with(example);
+        }
+    }
+
+    /// The type that holds all cells.
+    pub(super) fn kind(&self) -> Option<&'static str> {
+        match Vec::from_iter(self.kinds.iter().copied())[..] {
+            _ if self.other.is_some() || self.is_excluded == [true; 2] => None,
+            [kind] | ["date", kind @ "localdatetime"] => Some(kind),
+            _ => None,
+        }
+    }
+
+    /// The one order in which all cells are dates.
+    pub(super) fn order(&self) -> Option<DateOrder> {
+        match self.is_excluded {
+            [false, true] => Some(ORDERS[0]),
+            [true, false] => Some(ORDERS[1]),
+            _ => None,
+        }
+    }
+
+    pub(super) fn are_most(&self) -> bool {
+        2 * self.count > self.sampled
+    }
+}
 
 /// A text that is laid out like a date.
+#[derive(Clone, Copy)]
 struct Parts<'t> {
     year: &'t str,
     month_and_day: [u8; 2],
-    /// Both are numbers before the year, so they may be swapped.
+    /// Both are numbers before the year and differ, so they may be swapped.
     is_ambiguous: bool,
     time: &'t str,
 }
@@ -35,35 +106,58 @@ impl<'t> Parts<'t> {
             text.find(':').map_or(text.len(), |colon| text[..colon].trim_end_matches(is_digit).len());
         let (date, time) = text.split_at(time_at);
         let date = if time.is_empty() { date } else { date.trim_end_matches('T') };
-        let mut words = date.split(['-', '/', '.', ',', ' ']).filter(|word| !word.is_empty());
+        let abbreviates = |name: &str, word: &str| {
+            word.len() >= 3 && name.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word))
+        };
+        let mut words = date
+            .split(['-', '/', '.', ',', ' ', '年', '月', '日'])
+            .filter(|word| !word.is_empty() && !WEEKDAYS.iter().any(|day| abbreviates(day, word)));
         let ([first, second, third], None) = ([words.next()?, words.next()?, words.next()?], words.next())
         else {
             return None;
         };
         let is_year = |word: &str| word.len() == 4 && word.chars().all(is_digit);
-        let number = |word: &str| word.parse::<u8>().ok().filter(|_| word.len() <= 2);
-        let name = |word: &str| {
-            let word = word.to_lowercase();
-            (1..)
-                .zip(MONTHS)
-                .find_map(|(month, name)| (word.len() >= 3 && name.starts_with(&word)).then_some(month))
+        let number = |word: &str| {
+            let word = ["st", "nd", "rd", "th"].iter().find_map(|end| word.strip_suffix(end)).unwrap_or(word);
+            word.parse::<u8>().ok().filter(|_| word.len() <= 2 && word.chars().all(is_digit))
         };
+        let name =
+            |word: &str| (1..).zip(MONTHS).find_map(|(month, name)| abbreviates(name, word).then_some(month));
+        // `1, 2, 2024` is rather a list.
+        let has_separators = date.matches(['-', '/', '.', '年', '月']).count() >= 2;
         let parts =
             |year, month_and_day, is_ambiguous| Some(Self { year, month_and_day, is_ambiguous, time });
         // `1.2.10` is rather a version.
         let has_short_year = third.len() == 2 && number(third).is_some() && !date.contains('.');
         match (name(first), name(second)) {
+            (None, None) if !has_separators => None,
             (_, month) if is_year(first) => {
                 parts(first, [month.or_else(|| number(second))?, number(third)?], false)
             }
             _ if !is_year(third) && !has_short_year => None,
             (Some(month), _) => parts(third, [month, number(second)?], false),
             (None, Some(month)) => parts(third, [month, number(first)?], false),
-            (None, None) => parts(third, [number(first)?, number(second)?], true),
+            (None, None) => parts(third, [number(first)?, number(second)?], number(first) != number(second)),
         }
     }
 
-    fn to_iso(&self, order: DateOrder) -> Option<String> {
+    /// Its type, and for each of [`ORDERS`] whether it is valid in it. `None`: in neither.
+    fn check(&self) -> Option<(&'static str, [bool; 2])> {
+        let kind_in = |order| {
+            let iso = self.to_iso(order)?;
+            let kind = match iso.split_once('T') {
+                None => "date",
+                Some((_, time)) if time.contains(['Z', '+', '-', '[']) => "datetime",
+                Some(_) => "localdatetime",
+            };
+            stored_time(kind, &iso).map(|_| kind)
+        };
+        let kinds = if self.is_ambiguous { ORDERS.map(kind_in) } else { [kind_in(DateOrder::Mdy); 2] };
+        Some((kinds[0].or(kinds[1])?, kinds.map(|kind| kind.is_some())))
+    }
+
+    /// Midnight without a zone is left out: programs without a type for dates write them so.
+    fn to_iso(self, order: DateOrder) -> Option<String> {
         let [mut month, mut day] = self.month_and_day;
         if self.is_ambiguous && order == DateOrder::Dmy {
             (month, day) = (day, month);
@@ -74,9 +168,13 @@ impl<'t> Parts<'t> {
         let (hour, rest) = match rest.to_uppercase().split_at_checked(rest.len().saturating_sub(2))? {
             (rest, "AM") if hour <= 12 => (hour % 12, rest.to_owned()),
             (rest, "PM") if hour <= 12 => (hour % 12 + 12, rest.to_owned()),
-            _ => (hour, rest.strip_suffix("UTC").map_or_else(|| rest.clone(), |rest| format!("{rest}Z"))),
+            _ if let Some(time) = rest.strip_suffix("UTC").or_else(|| rest.strip_suffix("GMT")) => {
+                (hour, format!("{time}Z"))
+            }
+            _ => (hour, rest.clone()),
         };
-        Some(format!("{date}T{hour:02}:{rest}"))
+        let is_midnight = hour == 0 && rest.starts_with("00") && rest.chars().all(|it| "0:.".contains(it));
+        Some(if is_midnight { date } else { format!("{date}T{hour:02}:{rest}") })
     }
 }
 
@@ -97,11 +195,5 @@ pub(super) fn to_iso(text: &str, order: Option<DateOrder>) -> Result<Option<Stri
 /// The type that could read a text, and whether that needs `--date-order`.
 pub(super) fn type_of(text: &str) -> Option<(&'static str, bool)> {
     let parts = Parts::of(text)?;
-    let kind = match parts.time {
-        "" => "date",
-        time if time.contains(['Z', '+', '-', '[']) || time.ends_with("UTC") => "datetime",
-        _ => "localdatetime",
-    };
-    let is_valid = |order| parts.to_iso(order).and_then(|iso| stored_time(kind, &iso)).is_some();
-    (is_valid(DateOrder::Dmy) || is_valid(DateOrder::Mdy)).then_some((kind, parts.is_ambiguous))
+    Some((parts.check()?.0, parts.is_ambiguous))
 }

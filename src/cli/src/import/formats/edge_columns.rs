@@ -7,9 +7,11 @@ use kotoba_rpc::error::ClusterError;
 
 use super::{
     Content, Options, Shape,
-    cells::{MISSING_MARKS, digits},
+    cells::{MISSING_MARKS, Type, digits},
+    numbers::{either_sign, is_rounded},
+    survey::declare,
 };
-use crate::files::wrong;
+use crate::{files::wrong, import::args::Decimal};
 
 /// The columns of a list that does not have the usual ones.
 pub(super) struct Columns {
@@ -122,9 +124,10 @@ impl Columns {
         }
         for (nth, (name, word)) in self.names.iter().zip(words).enumerate() {
             if !self.ends.contains(&nth) && Some(nth) != self.kind && !word.is_empty() {
-                content
-                    .properties
-                    .insert(name.clone(), number(word, options).unwrap_or_else(|| (*word).into()));
+                // With a zero in front it is a code.
+                let is_code = matches!(word.as_bytes(), [b'0', b'0'..=b'9', ..]);
+                let value = if is_code { (*word).into() } else { value(name, word, options)? };
+                content.properties.insert(name.clone(), value);
             }
         }
         Ok((self.ends.map(|end| words[end]), self.kind.and_then(|kind| words.get(kind).copied())))
@@ -135,13 +138,32 @@ impl Columns {
 pub(super) type Edge<'w> = ([&'w str; 2], Option<&'w str>);
 
 pub(super) fn number(word: &str, options: &Options) -> Option<Value> {
-    let number =
-        options.decimal.and_then(|sign| digits(word, sign)).unwrap_or_else(|| word.replace(',', "."));
+    let number = plain_digits(word, options);
     number
         .parse()
         .map(Value::Int)
         .ok()
         .or_else(|| number.parse().ok().filter(|it: &f64| it.is_finite()).map(Value::Float))
+}
+
+/// A property: a number if the word is one beyond doubt. `--column-type` converts a text later.
+fn value(name: &str, word: &str, options: &Options) -> Result<Value, ClusterError> {
+    let declared = options.declared_type(name);
+    let Some(number) = number(word, options).filter(|_| declared != Some(&Type::Text)) else {
+        return Ok(word.into());
+    };
+    if options.decimal.is_none() && word.contains(',') && digits(word, Decimal::Point).is_some() {
+        return Err(either_sign(word));
+    }
+    if declared.is_none() && matches!(number, Value::Float(_)) && is_rounded(&plain_digits(word, options)) {
+        let [float, text] = [Type::Float, Type::Text].map(|holds| declare(name, &holds));
+        return Err(wrong(format!("{word:?} would be rounded as a float: say {float} or {text}")));
+    }
+    Ok(number)
+}
+
+fn plain_digits(word: &str, options: &Options) -> String {
+    options.decimal.and_then(|sign| digits(word, sign)).unwrap_or_else(|| word.replace(',', "."))
 }
 
 /// Two keys, then perhaps a weight or a type, and a time.
@@ -168,7 +190,10 @@ pub(super) fn read_usual<'w>(
             }
             None if kind.is_none() => kind = Some(*word),
             None => return Err(wrong(format!("{word:?} is neither a weight nor a time"))),
-            Some(value) => content.properties.extend(names.next().map(|name| (name.to_owned(), value))),
+            Some(_) if let Some(name) = names.next() => {
+                content.properties.insert(name.to_owned(), value(name, word, options)?);
+            }
+            Some(_) => {}
         }
     }
     Ok(([from, to], kind))

@@ -45,8 +45,29 @@ fn is_numbered(words: &[&str]) -> bool {
     words.len() >= 2 && words[..2].iter().all(|word| word.parse::<i64>().is_ok())
 }
 
+/// The one that `--separator` names, or else the likeliest, unless its commas may be decimal ones.
+fn separator_of(head: &str, options: &Options) -> Result<char, ClusterError> {
+    let has_weight = |words: Vec<&str>| matches!(words[..], [from, to, .., last] if !from.contains(',') && !to.contains(',') && number(last, options).is_some());
+    match (options.separator, separator(head)) {
+        (Some(named), _) => Ok(named.into()),
+        (None, ',')
+            if let Some(first) = lines_by(head, ' ').next()
+                && lines_by(head, ' ').all(has_weight) =>
+        {
+            Err(wrong(format!(
+                "{:?} may be separated by blanks or by commas: say --separator ' ' or --separator ,",
+                first.join(" ")
+            )))
+        }
+        (None, likeliest) => Ok(likeliest),
+    }
+}
+
 fn first_lines(head: &str) -> impl Iterator<Item = Vec<&str>> {
-    let separator = separator(head);
+    lines_by(head, separator(head))
+}
+
+fn lines_by(head: &str, separator: char) -> impl Iterator<Item = Vec<&str>> {
     head.lines().map(move |line| split(line, separator).0).filter(|words| !words.is_empty()).take(100)
 }
 
@@ -87,7 +108,8 @@ pub(super) fn read(
     load: &mut Load,
 ) -> Result<(), ClusterError> {
     let head = text.head()?;
-    let (separator, mut lines) = (separator(&head), Vec::from_iter(first_lines(&head)));
+    let separator = separator_of(&head, options)?;
+    let mut lines = Vec::from_iter(lines_by(&head, separator));
     let flagged = Columns::named(&Vec::from_iter(options.columns.iter().map(String::as_str)), options);
     let header = lines.first().and_then(|first| Columns::of_header(first, options));
     // Words above a list of numbers are its title, unless they name all its columns.
@@ -128,7 +150,10 @@ pub(super) fn read(
             format_args!("an edge list, separated by {separator:?}: {columns}; its first edge is {first:?}; --columns names others"),
         );
     }
+    // The fewest words of a line so far, and the last line if it has fewer than all before it.
+    let (mut words_min, mut shortest) = (None, None);
     text.lines(&mut |number, line| {
+        shortest = None;
         let (words, properties) = split(line, separator);
         if words.is_empty() {
             return Ok(());
@@ -138,6 +163,9 @@ pub(super) fn read(
             why.into_iter().for_each(|why| load.skip(number, why));
             return Ok(());
         }
+        let count = words.len() + usize::from(properties.is_some());
+        shortest = words_min.is_some_and(|min| count < min).then_some(number);
+        words_min = Some(words_min.map_or(count, |min: usize| min.min(count)));
         let mut take = || {
             let mut content = Content::default();
             if let Some(properties) = properties {
@@ -151,7 +179,13 @@ pub(super) fn read(
             add(edge, content, number, options, load)
         };
         take().or_else(|error| load.reject(number, error, || Ok(line.to_owned())))
-    })
+    })?;
+    match shortest {
+        Some(line) if text.ends_within_line()? => Err(wrong(format!(
+            "line {line}: it has fewer words than all others, and the file ends within it: if that is not cut off, end the line"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn parse_properties(text: &str) -> Result<serde_json::Value, ClusterError> {
@@ -166,7 +200,7 @@ fn parse_properties(text: &str) -> Result<serde_json::Value, ClusterError> {
 }
 
 pub(super) fn read_adjacency(text: &Text, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
-    let separator = separator(&text.head()?);
+    let separator = separator_of(&text.head()?, options)?;
     load.notice(None, format_args!("an adjacency list, separated by {separator:?}"));
     text.lines(&mut |number, line| {
         let taken = match split(line, separator) {

@@ -7,6 +7,7 @@ use kotoba_rpc::error::ClusterError;
 use super::{
     Options, Shape,
     cells::{Type, digits},
+    survey::declare,
 };
 use crate::{
     files::{
@@ -143,7 +144,7 @@ impl Header {
         })
     }
 
-    fn has(&self, role: Role) -> bool {
+    pub(super) fn has(&self, role: Role) -> bool {
         self.columns.iter().any(|column| column.role == role)
     }
 
@@ -342,6 +343,11 @@ impl Column {
             _ => return plain,
         };
         Self { name: name.to_owned(), role, holds, space, options }
+    }
+
+    /// The flag that gives it a type.
+    pub(super) fn declare(&self, holds: &Type) -> String {
+        declare(&self.name, holds)
     }
 
     pub(super) fn option(&self, wanted: &str) -> Option<&str> {

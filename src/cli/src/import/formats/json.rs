@@ -11,7 +11,7 @@ use super::{
     Content, Load, Options, Shape,
     cells::{self, is_direction},
     dates,
-    survey::shell_word,
+    survey::declare,
 };
 use crate::files::{text::Text, wrong};
 
@@ -202,24 +202,22 @@ fn object(
     {
         fields = std::mem::take(data);
     }
-    notice_dates(&fields, number, options, load);
     let only = |names: &[&str]| fields.keys().all(|name| names.contains(&name.as_str()));
     match fields.get("type").and_then(Json::as_str) {
         Some("node") if only(&["type", "id", "labels", "properties", "types"]) => {
-            return options.node(
-                load,
-                number,
-                &key(fields.get("id"), "id")?,
-                with_points(content(&mut fields)?),
-            );
+            let (key, content) =
+                (key(fields.get("id"), "id")?, of_apoc(&mut fields, None, number, options, load)?);
+            return options.node(load, number, &key, content);
         }
         Some("relationship") if fields.contains_key("start") => {
             let end = |name| key(fields.get(name).map(|end: &Json| end.get("id").unwrap_or(end)), name);
             let (from, to, kind) = (end("start")?, end("end")?, required(&mut fields, "label")?);
-            return options.edge(load, number, [&from, &to], Some(kind), with_points(content(&mut fields)?));
+            let content = of_apoc(&mut fields, Some(&kind), number, options, load)?;
+            return options.edge(load, number, [&from, &to], Some(kind), content);
         }
         _ => {}
     }
+    notice_dates(&fields, number, options, load);
     let position = if let Listing::Nodes(position) = listing { Some(position) } else { None };
     let may_count = |name: &&str| {
         position.is_none() || ["id", "key"].contains(name) || options.key.as_deref() == Some(name)
@@ -279,17 +277,32 @@ fn object(
     }
 }
 
+/// The content of a node, or of a relationship of this `kind`. Only `export` writes `types`, and then no value hides its own.
+fn of_apoc(
+    fields: &mut Fields,
+    kind: Option<&str>,
+    number: u64,
+    options: &Options,
+    load: &mut Load,
+) -> Result<Content, ClusterError> {
+    if fields.contains_key("types") {
+        return content(fields);
+    }
+    let (content, place) = (with_points(content(fields)?), load.place(number));
+    let owner = kind.or_else(|| content.marks.labels.first().map(String::as_str));
+    load.apoc_times.note(place, owner.unwrap_or_default(), &content, options);
+    Ok(content)
+}
+
 /// JSON has no dates, so other programs write them as texts.
 fn notice_dates(fields: &Fields, number: u64, options: &Options, load: &mut Load) {
     for (name, value) in fields.get("properties").and_then(Json::as_object).unwrap_or(fields) {
         if let Some((kind, is_ambiguous)) = value.as_str().and_then(dates::type_of)
-            && fields.get("types").and_then(|types| types.get(name)).is_none()
-            && options.column_types.iter().all(|(declared, _)| declared != name)
+            && options.declared_type(name).is_none()
             && load.is_first_date(name)
         {
-            let flag = shell_word(&format!("{name}:{kind}"));
             let order = if is_ambiguous { " with --date-order dmy or mdy" } else { "" };
-            let next = format!("--column-type {flag}{order} reads dates");
+            let next = format!("{}{order} reads dates", declare(name, &kind));
             load.notice(Some(number), format_args!("{value} in {name:?} stays a text: {next}"));
         }
     }

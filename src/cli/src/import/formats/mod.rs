@@ -1,13 +1,16 @@
 //! Telling a file's format, and what all formats have in common.
 
+mod apoc_times;
 pub(super) mod cargo_metadata;
 mod cells;
+mod column_types;
 mod dates;
 mod edge_columns;
 mod edge_list;
 mod graphml;
 mod header;
 pub(super) mod json;
+mod numbers;
 mod panics;
 mod parquet;
 mod parquet_pages;
@@ -15,6 +18,7 @@ mod python;
 mod record;
 mod survey;
 mod table;
+mod table_rows;
 mod workbook;
 
 use std::path::{Path, PathBuf};
@@ -23,8 +27,8 @@ use kotoba_files::gzip::ExpansionLimit;
 use kotoba_graph::Value;
 use kotoba_rpc::error::ClusterError;
 
-pub(super) use self::cells::Type;
-use self::{cells::Notation, header::Header, table::Source};
+pub(super) use self::{apoc_times::ApocTimes, cells::Type, column_types::ColumnTypes, survey::declare};
+use self::{cells::Notation, header::Header, table_rows::Source};
 use super::{
     args::{Format, Missing, Options},
     load::{Content, Ends, Load, Sink},
@@ -87,6 +91,7 @@ pub(super) fn read_all<S: Sink + 'static>(
             "no file has the column {name:?} that {flag} names: correct it, or leave it out"
         )));
     }
+    load.apoc_times.check(&load.files)?;
     if load.is_empty {
         load.tell("the files have no nodes and no edges".to_owned());
     }
@@ -182,9 +187,20 @@ fn spaced(space: Option<&str>, key: &str) -> String {
     space.map_or_else(|| key.to_owned(), |space| format!("{space}:{key}"))
 }
 
+/// A list of strings as the cell of a table.
+fn joined(items: &[Value]) -> Option<String> {
+    let texts =
+        items.iter().map(|item| if let Value::String(text) = item { Some(text.as_str()) } else { None });
+    texts.collect::<Option<Vec<_>>>().filter(|texts| !texts.is_empty()).map(|texts| texts.join(";"))
+}
+
 impl Options {
     fn expansion_limit(&self) -> ExpansionLimit {
         ExpansionLimit { bytes: self.max_unpacked.map(|size| size.0), flag: Some("--max-unpacked") }
+    }
+
+    fn declared_type(&self, name: &str) -> Option<&Type> {
+        self.column_types.iter().find(|(declared, _)| declared == name).map(|(_, holds)| holds)
     }
 
     fn is_null(&self, text: &str) -> bool {
@@ -206,6 +222,13 @@ impl Options {
                     if !content.marks.types.contains_key(name) && !matches!(holds, Type::Json(_)) =>
                 {
                     text.clone()
+                }
+                (Value::Array(items), Type::List(item))
+                    if matches!(**item, Type::Temporal(_))
+                        && !content.marks.types.contains_key(name)
+                        && let Some(texts) = joined(items) =>
+                {
+                    texts
                 }
                 (Value::Int(number), Type::Text | Type::Float) => number.to_string(),
                 (Value::Float(number), Type::Text | Type::Int) => number.to_string(),

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible, fmt::Display, fs::File, iter, sync::Arc};
 
+use kotoba_graph::Cid;
 use kotoba_isolation::values::to_properties;
 use kotoba_query::{Date, DateTime, Duration, LocalDateTime, LocalTime, Map, Value, Zone, temporal};
 use kotoba_rpc::{error::ClusterError, wire::json::to_json};
@@ -20,20 +21,22 @@ use super::{
     Content, Load, Options,
     cells::{Notation, Type},
     header::{self, Header, Role},
+    numbers::FLOAT_DIGITS,
     panics::contain,
     parquet_pages,
     record::RecordReader,
-    survey::{Inference, shell_word},
+    survey::{Inference, declare, shell_word},
 };
-use crate::files::{
-    at,
-    rows::{Cell, Row},
-    unreadable, wrong,
+use crate::{
+    export::LOSSES_KEY,
+    files::{
+        at,
+        rows::{Cell, Row},
+        unreadable, wrong,
+    },
 };
 
 pub(super) const MAGIC: &[u8] = b"PAR1";
-/// A float keeps so many decimal digits.
-const FLOAT_DIGITS: usize = 15;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The durations of pandas, which Parquet stores as integers, and their units in a second.
 const TIMEDELTAS: [(&str, i64); 4] = [
@@ -56,11 +59,8 @@ pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(),
     check_expansion(&raw, file.metadata(), options)?;
 
     let schemas = file.metadata().file_metadata().schema().get_fields();
-    let mut entries = file.metadata().file_metadata().key_value_metadata().into_iter().flatten();
-    let pandas = entries
-        .find(|entry| entry.key == "pandas")
-        .and_then(|entry| serde_json::from_str(entry.value.as_ref()?).ok());
-    let pandas: Json = pandas.unwrap_or_default();
+    check_losses(&metadata_entry(file.metadata(), LOSSES_KEY), options)?;
+    let pandas = metadata_entry(file.metadata(), "pandas");
     let mut units = BTreeMap::new();
     for column in pandas["columns"].as_array().into_iter().flatten() {
         let Some((name, kind)) = column["name"].as_str().zip(column["numpy_type"].as_str()) else { continue };
@@ -101,11 +101,8 @@ pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(),
         column.name.clear();
         column.role = if column.role == Role::Property { Role::Ignored } else { column.role };
     }
-    let columns = names
-        .iter()
-        .map(|_| Inference { holds: Type::Text, drops_marks: false, notices: Vec::new() })
-        .collect();
-    let reader = RecordReader { header: &roles, columns, notation: Notation::default(), options };
+    let columns = names.iter().map(|_| Inference::of(Type::Text, Notation::default())).collect();
+    let reader = RecordReader { header: &roles, columns, has_guards: false, options };
     let mut rows = contain(|| file.get_row_iter(None)).map_err(damaged)?;
     for (number, row) in (1..).zip(iter::from_fn(|| contain(|| rows.next().transpose()).transpose())) {
         let row = row.map_err(damaged).map_err(at(format_args!("row {number}")))?;
@@ -117,6 +114,27 @@ pub(super) fn read(file: File, options: &Options, load: &mut Load) -> Result<(),
         taken.or_else(|error| load.reject(number, error, || Ok(display(&row))))?;
     }
     Ok(())
+}
+
+/// Null if the file has none, or it is no JSON.
+fn metadata_entry(metadata: &ParquetMetaData, key: &str) -> Json {
+    let entry =
+        metadata.file_metadata().key_value_metadata().into_iter().flatten().find(|entry| entry.key == key);
+    entry.and_then(|entry| serde_json::from_str(entry.value.as_ref()?).ok()).unwrap_or_default()
+}
+
+/// Refuses the columns that `export` could not write as they were, until the user accepts each by naming its type.
+fn check_losses(losses: &Json, options: &Options) -> Result<(), ClusterError> {
+    let losses =
+        losses.as_object().into_iter().flatten().filter(|(name, _)| options.declared_type(name).is_none());
+    let said = Vec::from_iter(losses.map(|(name, loss)| {
+        let [what, holds] = ["loss", "type"].map(|member| loss[member].as_str().unwrap_or_default());
+        format!("column {name:?} {what}: {} reads it as it is", declare(name, &holds))
+    }));
+    match said.is_empty() {
+        true => Ok(()),
+        false => Err(wrong(format!("{}; `export --format graph` keeps every value", said.join("; ")))),
+    }
 }
 
 fn check_expansion(file: &File, metadata: &ParquetMetaData, options: &Options) -> Result<(), ClusterError> {
@@ -145,18 +163,21 @@ fn convert(
     options: &Options,
 ) -> Result<(Vec<Cell>, Content), ClusterError> {
     let (mut cells, mut properties) = (Vec::new(), Map::new());
-    let stored = row.get_column_iter().zip(schemas).zip(&header.columns).map(|(((name, field), schema), column)| {
-        if column.role == Role::Ignored {
-            return Ok(Value::Null);
-        }
-        if let Some(duration) = units.get(name.as_str()).and_then(|unit| duration(field, *unit)) {
-            return Ok(duration);
-        }
-        value(field, schema, options.column_types.iter().any(|(declared, _)| declared == name)).map_err(|number| {
-            let [text, float] = ["string", "float"].map(|holds| shell_word(&format!("{name}:{holds}")));
-            wrong(format!("{name:?}: {number} has too many digits for a number: say --column-type {text} or {float}"))
-        })
-    });
+    let stored =
+        row.get_column_iter().zip(schemas).zip(&header.columns).map(|(((name, field), schema), column)| {
+            if column.role == Role::Ignored {
+                return Ok(Value::Null);
+            }
+            if let Some(duration) = units.get(name.as_str()).and_then(|unit| duration(field, *unit)) {
+                return Ok(duration);
+            }
+            value(field, schema, options.declared_type(name).is_some()).map_err(|number| {
+                let [text, float] = ["string", "float"].map(|holds| shell_word(&format!("{name}:{holds}")));
+                wrong(format!(
+                    "{name:?}: {number} has too many digits for a number: say --column-type {text} or {float}"
+                ))
+            })
+        });
     for (value, column) in stored.chain(index.map(Ok)).zip(&header.columns) {
         let value = value?;
         let text = match &value {
@@ -178,6 +199,10 @@ fn convert(
     let mut content = Content::default();
     (content.properties, content.marks.types) =
         to_properties(&properties).map_err(|error| wrong(error.what()))?;
+    // The element id finds a relationship in the database that it was exported from.
+    let has_ends = header.is_apoc && header.has(Role::From);
+    let id = header.columns.iter().zip(&cells).find(|(column, _)| has_ends && column.role == Role::Key);
+    content.marks.edge_key = id.map(|(_, cell)| cell.text.clone()).filter(|id| id.parse::<Cid>().is_ok());
     Ok((cells, content))
 }
 

@@ -4,22 +4,27 @@ use kotoba_rpc::error::ClusterError;
 
 use super::{
     Content, Load, Missing, Options,
-    cells::{MISSING_MARKS, Notation, Type},
+    cells::{MISSING_MARKS, Notation, Type, digits},
     header::{Column, Header, Role},
+    numbers::{SIGNS, either_sign},
     spaced,
     survey::Inference,
 };
-use crate::files::{
-    formula,
-    rows::{Cell, CellKind, Row},
-    wrong,
+use crate::{
+    files::{
+        formula,
+        rows::{Cell, CellKind, Row},
+        wrong,
+    },
+    import::args::Decimal,
 };
 
 pub(super) struct RecordReader<'r> {
     pub(super) header: &'r Header,
     /// One for each column.
     pub(super) columns: Vec<Inference>,
-    pub(super) notation: Notation,
+    /// `query --output csv` has put a `'` before whatever looks like a formula.
+    pub(super) has_guards: bool,
     pub(super) options: &'r Options,
 }
 
@@ -53,21 +58,26 @@ impl RecordReader<'_> {
                 && (cell.is_quoted || cell.kind == CellKind::Text);
             let text =
                 if is_verbatim || is_enclosed { cell.padded.as_deref().unwrap_or(&cell.text) } else { text };
-            let unguarded = (*is_guarded && text.contains('\'')).then(|| formula::unguard(text));
+            let unguard = if *is_guarded { formula::unguard } else { formula::unguard_formulas };
+            let unguarded = ((*is_guarded || self.has_guards) && text.contains('\'')).then(|| unguard(text));
             let text = &*column.completed(unguarded.as_deref().unwrap_or(text));
+            let is_integer_end =
+                matches!(column.role, Role::From | Role::To) && column.holds == Some(Type::Int);
+            let text = text.strip_suffix(".0").filter(|_| is_integer_end).unwrap_or(text);
+            let notation = self.notation(cell, inference)?;
             // Several columns make one key.
             let join =
                 |before: Option<String>| Some(spaced(before.as_deref().or(column.space.as_deref()), text));
             match column.role {
                 Role::Property if column.name.is_empty() && column.holds.is_none() => {
-                    holds.put(&format!("column {}", place + 1), text, self.notation, &mut content)?;
+                    holds.put(&format!("column {}", place + 1), text, notation, &mut content)?;
                 }
-                Role::Property => holds.put(&column.name, text, self.notation, &mut content)?,
+                Role::Property => holds.put(&column.name, text, notation, &mut content)?,
                 Role::Key => {
                     key = join(key);
                     content.marks.labels.extend(column.option("label").map(str::to_owned));
                     if !column.name.is_empty() {
-                        holds.put(&column.name, text, self.notation, &mut content)?;
+                        holds.put(&column.name, text, notation, &mut content)?;
                     }
                 }
                 Role::Labels => content.marks.labels.extend(labels(text)),
@@ -98,6 +108,20 @@ impl RecordReader<'_> {
             }
             _ => Err(wrong("an end of the edge is blank: --missing-nodes skip leaves such rows out")),
         }
+    }
+
+    /// A workbook's numbers have a point, but its texts are as somebody typed them.
+    fn notation(&self, cell: &Cell, inference: &Inference) -> Result<Notation, ClusterError> {
+        if cell.kind != CellKind::Text || !matches!(inference.holds, Type::Int | Type::Float) {
+            return Ok(inference.notation);
+        }
+        let decimal = match (self.options.decimal, SIGNS.map(|sign| digits(cell.text.trim(), sign))) {
+            (Some(named), _) => named,
+            (None, [Some(point), Some(comma)]) if point != comma => return Err(either_sign(&cell.text)),
+            (None, [None, Some(_)]) => Decimal::Comma,
+            (None, _) => Decimal::Point,
+        };
+        Ok(Notation { decimal, ..inference.notation })
     }
 }
 

@@ -1,40 +1,23 @@
 //! CSV files and sheets: a node or an edge a row. A table is read twice, first to check every guess against all its rows.
 
-use kotoba_files::quoting::Quoting;
 use kotoba_rpc::error::ClusterError;
 
 use super::{
     Content, Load, Missing, Options,
     cells::{MISSING_MARKS, Notation, Type},
-    header::{Header, Role},
+    dates::Dates,
+    header::{Column, Header, Role},
+    numbers::decimal_of,
     record::RecordReader,
-    survey::{Inference, Survey, decimal_of, shell_word},
+    survey::{Example, Inference, Survey, shell_word},
+    table_rows::{Source, Verdict, cell_count, each_row},
 };
 use crate::{
-    files::{
-        dialect,
-        rows::{Cell, Row, Rows},
-        spool::Spool,
-        text::Text,
-        wrong,
-    },
+    files::{dialect, formula, rows::Cell, wrong},
     import::args::Decimal,
 };
 
-pub(super) enum Source<'s> {
-    Text(&'s Text, Quoting),
-    /// Rows by their numbers.
-    Sheet(&'s mut Spool<(u64, Vec<Cell>)>),
-}
-
-/// What a row is to its table.
-enum Verdict {
-    Data,
-    /// It has fewer cells than the header.
-    Short,
-    Skipped(&'static str),
-    Bad(ClusterError),
-}
+const DOUBTS_MAX: usize = 20;
 
 /// What the first pass has found.
 #[derive(Default)]
@@ -46,14 +29,19 @@ struct Findings {
     short: Option<(u64, u64, usize)>,
     /// The first row with a quoted cell that spans what looks like whole rows.
     swallowing: Option<u64>,
-    /// The first end of an edge like `2.0`, which pandas writes for an integer in a column with gaps.
-    float_end: Option<(u64, String)>,
-    /// The first end of an edge that looks like a missing value.
-    missing_end: Option<(u64, String)>,
-    /// The first row with what looks like a backslash escape outside quotes.
-    escape: Option<u64>,
-    /// The last row, if it begins like a row of totals and is read as data.
-    totals: Option<u64>,
+    /// The first cell of a short row that does not fit its column, and that column.
+    shifted: Option<(Example, usize)>,
+    /// The first end of an edge like `2.0`, which pandas writes for an integer in a column with gaps, and its column.
+    float_end: Option<(Example, usize)>,
+    has_integer_end: bool,
+    /// The first end of an edge that looks like a missing value, and its column.
+    missing_end: Option<(Example, usize)>,
+    /// The first cell with what looks like a backslash escape outside quotes.
+    escape: Option<Example>,
+    /// The first cell with a `'` before what looks like a formula.
+    guard: Option<Example>,
+    /// A text looks like a formula and has none.
+    has_formula: bool,
 }
 
 /// Returns how many rows there were.
@@ -73,11 +61,6 @@ pub(super) fn read(
         load.notice(None, format_args!("{notice}; --quoting overrides that"));
         findings = survey(&mut source, &header, options, load)?;
     }
-    let decimal = match (options.decimal, &source) {
-        (Some(decimal), Source::Text(..)) => decimal,
-        (None, Source::Text(..)) => decimal_of(&findings.surveys, &header)?,
-        (_, Source::Sheet(_)) => Decimal::Point,
-    };
     for (column, survey) in header.columns.iter_mut().zip(&findings.surveys) {
         if column.role == Role::Type
             && !header.is_typed
@@ -87,14 +70,25 @@ pub(super) fn read(
             column.role = Role::Property;
         }
     }
-    let knows_marks = !options.null_marks.is_empty();
+    let notation = notation_of(&findings, &header, options).map_err(|doubt| refusal(vec![doubt], &header))?;
     let columns = header.columns.iter().zip(&findings.surveys);
     let columns =
-        Vec::from_iter(columns.map(|(column, survey)| survey.infer(column, &header, decimal, knows_marks)));
+        Vec::from_iter(columns.map(|(column, survey)| survey.infer(column, &header, notation, options)));
+    let mut doubts = doubts(&findings, &header, options);
+    doubts.extend(columns.iter().flat_map(|column| column.doubts.iter().cloned()));
+    if doubts.is_empty() && !header.is_typed {
+        let types = header.columns.iter().zip(&findings.surveys).zip(&columns);
+        let types = types.map(|((column, survey), inference)| (column, survey, &inference.holds));
+        let disagreements = load.column_types.add(load.files.position(load.place(0)).0, &header, types);
+        doubts.extend(disagreements.into_iter().map(|what| (header.line.max(1), what)));
+    }
+    if !doubts.is_empty() {
+        return Err(refusal(doubts, &header));
+    }
+    findings.guard.take_if(|_| findings.has_formula || options.quoting.is_some());
     report(&findings, &header, &columns, options, load);
 
-    let notation = Notation { decimal, date_order: options.date_order };
-    let reader = RecordReader { header: &header, columns, notation, options };
+    let reader = RecordReader { header: &header, columns, has_guards: findings.guard.is_some(), options };
     let text = if let Source::Text(text, _) = source { Some(text) } else { None };
     each_row(&mut source, &header, options, &mut |row, verdict| {
         let taken = match verdict {
@@ -113,6 +107,73 @@ pub(super) fn read(
     Ok(findings.rows)
 }
 
+/// How numbers and dates are written: as the flags say, or as some column shows.
+fn notation_of(findings: &Findings, header: &Header, options: &Options) -> Result<Notation, Example> {
+    let columns = header.columns.iter().zip(&findings.surveys);
+    let numeric = columns.filter(|(column, _)| match column.holds {
+        Some(Type::Int | Type::Float) => true,
+        Some(_) => false,
+        None => column.role == Role::Property && !header.is_typed,
+    });
+    let decimal = match (header.separator, options.decimal) {
+        // A workbook stores its numbers.
+        (None, _) => Decimal::Point,
+        (Some(_), Some(named)) => named,
+        (Some(_), None) => {
+            decimal_of(&Vec::from_iter(numeric.map(|(column, survey)| (column, &survey.numbers))), header)?
+        }
+    };
+    let dates = findings.surveys.iter().map(|survey| &survey.dates).filter(|dates| dates.kind().is_some());
+    let mut orders = dates.filter_map(Dates::order);
+    let shown = orders.next().filter(|first| orders.all(|other| other == *first));
+    Ok(Notation { decimal, date_order: options.date_order.or(shown) })
+}
+
+/// Where the rows could be read in two ways.
+fn doubts(findings: &Findings, header: &Header, options: &Options) -> Vec<Example> {
+    let mut doubts = Vec::new();
+    let mut about = |found: Option<&(Example, usize)>, what: &str, next: &dyn Fn(&str, &Column) -> String| {
+        if let Some(((line, text), column)) = found.map(|(cell, column)| (cell, &header.columns[*column])) {
+            let (next, keep) = (next(text, column), column.declare(&Type::Text));
+            doubts
+                .push((*line, format!("{text:?} in column {:?} {what}: {next}, or say {keep}", column.name)));
+        }
+    };
+    about(findings.shifted.as_ref(), "may belong to a later one, since its row is too short", &|_, _| {
+        "add the missing separator, set such rows aside with --rejects FILE".to_owned()
+    });
+    // By default an end that names no node is an error.
+    let is_lenient = matches!(options.missing_nodes, Some(Missing::Create | Missing::Skip));
+    about(
+        findings.float_end.as_ref().filter(|_| is_lenient && findings.has_integer_end),
+        "may name the node of an integer, or one of its own",
+        &|_, column| format!("say {}", column.declare(&Type::Int)),
+    );
+    about(
+        findings.missing_end.as_ref().filter(|_| options.missing_nodes == Some(Missing::Create)),
+        "may be a key or a missing value",
+        &|text, _| format!("say --null {} --rejects FILE", shell_word(text)),
+    );
+    // Between tabs no standard says what quotes and backslashes mean.
+    if header.separator == Some(b'\t') && !header.is_typed && options.quoting.is_none() {
+        doubts.extend(findings.escape.iter().map(|(line, text)| {
+            let next = "say --quoting escaped if PostgreSQL or MySQL wrote it, else --quoting double";
+            (*line, format!("{text:?} may have an escape or a backslash: {next}"))
+        }));
+        doubts.extend(findings.swallowing.map(|line| {
+            (line, "quotes may enclose one cell, or be text in several rows: say --quoting double or --quoting none".to_owned())
+        }));
+    }
+    doubts
+}
+
+/// Names all doubts at once, so that one more run suffices.
+fn refusal(doubts: Vec<Example>, header: &Header) -> ClusterError {
+    let unit = if header.separator.is_some() { "line" } else { "row" };
+    let said = doubts.into_iter().take(DOUBTS_MAX).map(|(line, what)| format!("{unit} {line}: {what}"));
+    wrong(Vec::from_iter(said).join("; "))
+}
+
 fn survey(
     source: &mut Source<'_>,
     header: &Header,
@@ -123,7 +184,7 @@ fn survey(
         Findings { surveys: vec![Survey::default(); header.columns.len()], ..Findings::default() };
     each_row(source, header, options, &mut |row, verdict| {
         load.surveyed.one_more();
-        match verdict {
+        match &verdict {
             Verdict::Skipped(_) => return Ok(()),
             Verdict::Short if !load.has_rejects() => {
                 findings.short.get_or_insert((0, row.line, row.cells.len())).0 += 1;
@@ -136,42 +197,67 @@ fn survey(
             Verdict::Data => {}
         }
         findings.rows += 1;
-        let first = &row.cells[0].text;
-        findings.totals = (is_total(first) && !first.eq_ignore_ascii_case("sum")).then_some(row.line);
-        for ((survey, column), cell) in findings.surveys.iter_mut().zip(&header.columns).zip(&row.cells) {
+        for (place, (column, cell)) in header.columns.iter().zip(&row.cells).enumerate() {
             let text = cell.text.trim();
-            let is_open = matches!(column.holds, Some(Type::Int | Type::Float))
-                || (column.holds.is_none() && (!header.is_typed || header.is_apoc));
-            if is_open
-                && matches!(column.role, Role::Property | Role::Key | Role::Type)
-                && !text.is_empty()
-                && !options.is_null(text)
-            {
-                survey.note(row.line, text, cell.kind, column.role);
+            if text.is_empty() || options.is_null(text) {
+                continue;
             }
-            if matches!(column.role, Role::From | Role::To)
-                && text.strip_suffix(".0").is_some_and(|whole| whole.parse::<i64>().is_ok())
-            {
-                findings.float_end.get_or_insert_with(|| (row.line, text.to_owned()));
+            let is_open = match column.holds {
+                Some(Type::Int | Type::Float | Type::Temporal(_)) => true,
+                Some(_) => false,
+                None => !header.is_typed || header.is_apoc,
+            };
+            match column.role {
+                Role::Property | Role::Key | Role::Type if is_open => {
+                    let survey = &mut findings.surveys[place];
+                    let may_shift =
+                        matches!(verdict, Verdict::Short) && column.holds.is_none() && survey.is_uniform();
+                    survey.note(row.line, text, cell.kind, column.role);
+                    if may_shift && column.role == Role::Property && !survey.is_uniform() {
+                        findings.shifted.get_or_insert(((row.line, text.to_owned()), place));
+                    }
+                }
+                Role::From | Role::To if !header.is_typed => findings.note_end(row.line, text, column, place),
+                _ => {}
             }
-            if matches!(column.role, Role::From | Role::To)
-                && MISSING_MARKS.contains(&text)
-                && !options.is_null(text)
-            {
-                findings.missing_end.get_or_insert_with(|| (row.line, text.to_owned()));
-            }
-            if !cell.is_quoted && header.separator.is_some() && has_escape(text) {
-                findings.escape.get_or_insert(row.line);
-            }
-            if cell.is_quoted
-                && header.separator.is_some_and(|separator| spans_rows(text, separator, header.columns.len()))
-            {
-                findings.swallowing.get_or_insert(row.line);
+            if let Some(separator) = header.separator {
+                findings.note_quoting(row.line, cell, separator, header);
             }
         }
         Ok(())
     })?;
     Ok(findings)
+}
+
+impl Findings {
+    fn note_end(&mut self, line: u64, text: &str, column: &Column, place: usize) {
+        let example = || ((line, text.to_owned()), place);
+        match text.strip_suffix(".0") {
+            _ if text.parse::<i64>().is_ok() => self.has_integer_end = true,
+            _ if column.holds.is_some() => {}
+            Some(whole) if whole.parse::<i64>().is_ok() => _ = self.float_end.get_or_insert_with(example),
+            _ if MISSING_MARKS.contains(&text) => _ = self.missing_end.get_or_insert_with(example),
+            _ => {}
+        }
+    }
+
+    fn note_quoting(&mut self, line: u64, cell: &Cell, separator: u8, header: &Header) {
+        let (text, example) = (&cell.text, || (line, cell.text.clone()));
+        if !cell.is_quoted && has_escape(text) {
+            self.escape.get_or_insert_with(example);
+        }
+        if cell.is_quoted && spans_rows(text, separator, header.columns.len()) {
+            self.swallowing.get_or_insert(line);
+        }
+        if !header.is_typed && !self.has_formula {
+            for is_guarded in formula::guards(text) {
+                match is_guarded {
+                    true => _ = self.guard.get_or_insert_with(example),
+                    false => self.has_formula |= text.trim_matches('"').parse::<f64>().is_err(),
+                }
+            }
+        }
+    }
 }
 
 /// Prints what was inferred, and what may be wrong with it.
@@ -190,27 +276,20 @@ fn report(findings: &Findings, header: &Header, columns: &[Inference], options: 
             format_args!("{}; rows that are too short: {count}; {next}", cell_count(cells, header)),
         );
     }
-    if let Some((line, end)) = &findings.float_end {
+    if let Some(((line, end), column)) = &findings.float_end {
+        let next = format!("{} makes it", header.columns[*column].declare(&Type::Int));
         load.notice(
             Some(*line),
-            format_args!(
-                "keys are compared as they are written, so {end:?} does not name {:?}",
-                &end[..end.len() - 2]
-            ),
+            format_args!("{end:?} does not name the key {:?}; {next}", &end[..end.len() - 2]),
         );
     }
-    if let Some((line, end)) = &findings.missing_end
-        && options.missing_nodes == Some(Missing::Create)
-    {
-        let next = format!("if it marks a missing end, say --null {} --missing-nodes skip", shell_word(end));
-        load.notice(Some(*line), format_args!("{end} is read as the key of a node; {next}"));
-    }
-    if let Some(line) = findings.escape.filter(|_| options.quoting.is_none()) {
+    if let Some((line, _)) = findings.escape.as_ref().filter(|_| options.quoting.is_none()) {
         let next = "if PostgreSQL or MySQL wrote them as escapes, say --quoting escaped";
-        load.notice(Some(line), format_args!("backslashes are kept as they are written; {next}"));
+        load.notice(Some(*line), format_args!("backslashes are kept as they are written; {next}"));
     }
-    if let Some(line) = findings.totals.filter(|_| !header.is_typed) {
-        load.notice(Some(line), "the last row is read as data; if it holds totals, remove it");
+    if let Some((line, text)) = &findings.guard {
+        let what = "all that looks like a formula has a ' in front for spreadsheets, which is removed";
+        load.notice(Some(*line), format_args!("as in {text:?}, {what}; --quoting double keeps it"));
     }
     if header.line > 0
         && !header.is_typed
@@ -241,20 +320,6 @@ fn has_escape(text: &str) -> bool {
         && text.split('\\').skip(1).any(|rest| rest.is_empty() || rest.starts_with(['n', 'r', 't', '"']))
 }
 
-fn is_total(text: &str) -> bool {
-    ["total", "totals", "sum", "grand total"].iter().any(|word| word.eq_ignore_ascii_case(text))
-}
-
-/// Whether a row has the header's cells again, as in files that were joined with `cat`.
-fn repeats(row: &Row, header: &[Cell]) -> bool {
-    let is_same = |(cell, name): (&Cell, &Cell)| {
-        // A quote behind a byte order mark does not open a cell.
-        cell.text.strip_prefix('\u{feff}').map_or(cell.text.as_str(), |text| text.trim_matches('"'))
-            == name.text
-    };
-    header.len() > 1 && row.cells.len() == header.len() && row.cells.iter().zip(header).all(is_same)
-}
-
 /// Whether a cell's later lines could be rows. Prose has commas, so there it takes more than one such line.
 fn spans_rows(text: &str, separator: u8, columns: usize) -> bool {
     let Some((_, rest)) = text.split_once('\n') else { return false };
@@ -264,75 +329,4 @@ fn spans_rows(text: &str, separator: u8, columns: usize) -> bool {
     has_last
         && (separator == b'\t' || rest.contains('\n'))
         && lines.all(|line| separators(line) + 1 == columns)
-}
-
-fn cell_count(cells: usize, header: &Header) -> String {
-    let separator =
-        header.separator.map(|it| format!(" separated by {:?}", char::from(it))).unwrap_or_default();
-    format!("{cells} cells{separator}, and the header has {}", header.columns.len())
-}
-
-type Take<'t> = &'t mut dyn FnMut(&Row, Verdict) -> Result<(), ClusterError>;
-
-fn each_row(
-    source: &mut Source<'_>,
-    header: &Header,
-    options: &Options,
-    take: Take<'_>,
-) -> Result<(), ClusterError> {
-    let rows: Box<dyn Iterator<Item = Result<Row, ClusterError>>> = match source {
-        Source::Text(text, quoting) => {
-            let mut rows = Rows::with_quoting(text.reader()?, header.separator.unwrap_or(b','), *quoting);
-            Box::new(std::iter::from_fn(move || rows.next_unchecked().transpose()))
-        }
-        Source::Sheet(rows) => {
-            Box::new(rows.read()?.map(|row| row.map(|(line, cells)| Row::new(line, cells))))
-        }
-    };
-    let width = header
-        .columns
-        .iter()
-        .rposition(|it| !it.name.is_empty() || it.role != Role::Property)
-        .map_or(0, |last| last + 1);
-    let (mut rows, mut are_numbered, mut names) = (rows.peekable(), None, Vec::new());
-    while let Some(row) = rows.next().transpose()? {
-        let first = &row.cells[0].text;
-        let verdict = match row.quote_error {
-            _ if row.line < header.line => Verdict::Skipped("a row above the header"),
-            Some(error) => Verdict::Bad(wrong(format!(
-                "{error}; --quoting names the file's style: double, backslash, escaped or none"
-            ))),
-            None if row.line == header.line => {
-                names = row.cells;
-                continue;
-            }
-            None if !header.is_guarded && options.columns.is_empty() && repeats(&row, &names) => {
-                take(&row, Verdict::Skipped("a repeated header, which --columns would make data"))?;
-                continue;
-            }
-            None if are_numbered == Some(true)
-                && !header.is_typed
-                && rows.peek().is_none()
-                && is_total(first) =>
-            {
-                Verdict::Skipped("a row of totals")
-            }
-            None if row.cells.iter().skip(header.columns.len()).any(|cell| !cell.text.is_empty()) => {
-                let next = match header.separator {
-                    Some(_) => {
-                        "a cell with the separator in it needs quotes, and --separator names another one"
-                    }
-                    None => "name each column",
-                };
-                Verdict::Bad(wrong(format!("{}: {next}", cell_count(row.cells.len(), header))))
-            }
-            None if row.cells.len() < width && header.separator.is_some() => Verdict::Short,
-            None => Verdict::Data,
-        };
-        if row.line > header.line {
-            *are_numbered.get_or_insert(true) &= first.ends_with(|it: char| it.is_ascii_digit());
-        }
-        take(&row, verdict)?;
-    }
-    Ok(())
 }

@@ -8,7 +8,9 @@ use std::{
     ops::Range,
 };
 
-use calamine::{DataRef, ExcelDateTime, ExcelDateTimeType, Reader as _, SheetType, SheetVisible, Xlsx};
+use calamine::{
+    DataRef, Dimensions, ExcelDateTime, ExcelDateTimeType, Reader as _, SheetType, SheetVisible, Xlsx,
+};
 use kotoba_base::limits::CSV_COLUMNS_MAX;
 use kotoba_rpc::error::ClusterError;
 
@@ -16,7 +18,8 @@ use super::{
     Load, Options,
     header::{self, Header},
     panics::contain,
-    table::{self, Source},
+    table,
+    table_rows::Source,
 };
 use crate::files::{
     at,
@@ -37,6 +40,16 @@ const CLOCK_DAYS_MAX: f64 = 32.0;
 const CYCLES: (u16, f64) = (2000, 730_485.0);
 
 type Workbook<'f> = Xlsx<BufReader<&'f File>>;
+
+/// Rows by their numbers.
+type SheetRows = Spool<(u64, Vec<Cell>)>;
+
+struct Sheet {
+    /// Those that are not blank.
+    rows: SheetRows,
+    /// The row and the column of the first formula without a saved result.
+    uncomputed: Option<(u64, usize)>,
+}
 
 fn damaged(error: impl Display) -> ClusterError {
     wrong(format!(
@@ -66,23 +79,31 @@ pub(super) fn read(file: &File, name: &str, options: &Options, load: &mut Load) 
             continue;
         }
         let within = || at(format!("sheet {sheet:?}"));
-        let mut rows = spool(&mut workbook, sheet, &BTreeSet::new(), load).map_err(within())?;
+        let Sheet { mut rows, uncomputed } =
+            spool(&mut workbook, sheet, &BTreeSet::new(), load).map_err(within())?;
         let first =
             rows.read()?.take(header::SAMPLE_ROWS).map(|row| row.map(|(line, cells)| Row::new(line, cells)));
         let first = first.collect::<Result<Vec<_>, _>>()?;
         match (Header::find_in_sheet(&first, options), first.first()) {
             (Some(header), _) => {
                 has_table = true;
-                let merged = contain(|| workbook.merge_cells_by_sheet_name(sheet)).map_err(damaged)?;
-                if let Some(range) = merged.iter().find(|range| range.start.0 < range.end.0) {
+                let header = header.map_err(within())?;
+                if let Some((line, column)) = uncomputed {
+                    let next = "open the workbook in a spreadsheet, and save it";
+                    return Err(within()(wrong(format!(
+                        "row {line}: the formula in column {column} has no saved result: {next}"
+                    ))));
+                }
+                let mut merged = contain(|| workbook.merge_cells_by_sheet_name(sheet)).map_err(damaged)?;
+                merged.retain(|range| range.start.0 < range.end.0 && u64::from(range.start.0) >= header.line);
+                if let Some(range) = merged.first() {
                     load.notice(
                         Some(u64::from(range.start.0) + 1),
-                        "a merged cell counts only in its first row: unmerge and fill it for the others",
+                        "a merged cell counts in each of its rows",
                     );
+                    rows = fill_merged(&mut rows, &merged)?;
                 }
-                header
-                    .and_then(|header| table::read(Source::Sheet(&mut rows), header, options, load))
-                    .map_err(within())?;
+                table::read(Source::Sheet(&mut rows), header, options, load).map_err(within())?;
             }
             (None, Some(row)) => {
                 let cells = Vec::from_iter(row.cells.iter().map(|cell| cell.text.as_str()));
@@ -109,17 +130,38 @@ fn check_expansion(file: &File, options: &Options) -> Result<(), ClusterError> {
     Ok(())
 }
 
-/// The rows that are not blank.
+/// Repeats the value of a merged cell in its later rows.
+fn fill_merged(rows: &mut SheetRows, merged: &[Dimensions]) -> Result<SheetRows, ClusterError> {
+    let ends = merged
+        .iter()
+        .map(|range| ((u64::from(range.start.0) + 1, range.start.1 as usize), u64::from(range.end.0) + 1));
+    let (ends, mut open, mut filled) =
+        (BTreeMap::from_iter(ends), BTreeMap::<usize, (u64, Cell)>::new(), Spool::new()?);
+    for row in rows.read()? {
+        let (line, mut cells) = row?;
+        open.retain(|_, (end, _)| *end >= line);
+        for (column, (_, cell)) in &open {
+            cells.resize(cells.len().max(column + 1), Cell::default());
+            cells[*column] = cell.clone();
+        }
+        for ((_, column), end) in ends.range((line, 0)..(line + 1, 0)) {
+            open.extend(cells.get(*column).map(|cell| (*column, (*end, cell.clone()))));
+        }
+        filled.push(&(line, cells))?;
+    }
+    Ok(filled)
+}
+
 fn spool(
     workbook: &mut Workbook<'_>,
     sheet: &str,
     duration_columns: &BTreeSet<usize>,
     load: &mut Load,
-) -> Result<Spool<(u64, Vec<Cell>)>, ClusterError> {
+) -> Result<Sheet, ClusterError> {
     let is_1904 = workbook.has_1904_epoch();
     let mut reader = contain(|| workbook.worksheet_cells_reader(sheet)).map_err(damaged)?;
     let (mut rows, mut row) = (Spool::new()?, (0, Vec::new()));
-    let mut serial_ranges = BTreeMap::new();
+    let (mut serial_ranges, mut uncomputed) = (BTreeMap::new(), None);
     while let Some(found) = contain(|| reader.next_cell_with_formula()).map_err(damaged)? {
         let (line, column) = (u64::from(found.pos.0) + 1, found.pos.1 as usize);
         let (text, kind) = match &found.value {
@@ -132,7 +174,7 @@ fn spool(
             other => cell(other, is_1904),
         };
         if found.formula.is_some() && found.value == DataRef::Empty {
-            load.notice_once("formulas without a saved result are left out: open the workbook in a spreadsheet, and save it");
+            uncomputed.get_or_insert((line, column + 1));
         }
         if text.trim().is_empty() {
             continue;
@@ -156,7 +198,7 @@ fn spool(
     // The library reports one format for dates and times, so 24:00 looks like the first day of the epoch.
     serial_ranges.retain(|_, (min, max)| (0.0..1.0).contains(min) && (1.0..CLOCK_DAYS_MAX).contains(max));
     if serial_ranges.is_empty() {
-        return Ok(rows);
+        return Ok(Sheet { rows, uncomputed });
     }
     load.notice_once("a column of times that reach 24:00 is read as durations");
     spool(workbook, sheet, &serial_ranges.into_keys().collect(), load)

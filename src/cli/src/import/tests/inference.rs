@@ -6,7 +6,7 @@ use clap::{Args as _, Command, FromArgMatches as _};
 
 use super::{Options, loaded, shown};
 
-fn options(flags: &str) -> Options {
+pub(super) fn options(flags: &str) -> Options {
     let command = Options::augment_args(Command::new("import").no_binary_name(true));
     Options::from_arg_matches(&command.get_matches_from(flags.split_whitespace())).unwrap()
 }
@@ -39,18 +39,19 @@ fn quoting_is_checked_in_every_row() {
     check("t.csv", "id,t\n1,\"a \\\"b\\\", \\\\c\"", r#"1 {"id":1,"t":"a \"b\", \\c"}"#, &["backslash"]);
     refused("t.csv", "id,t\n1,\"a \\\"b\\\" \\n\"", "line 2");
     check("t.csv", "id,t,u\n1,\"C:\\\" ,\" b \"", r#"1 {"id":1,"t":"C:\\","u":" b "}"#, &[]);
-    check(
-        "t.tsv",
-        "id\tt\n1\t\"a\n2\t7\"",
-        r#"1 {"id":1,"t":"a\n2\t7"}"#,
-        &["line 2: a quoted cell has lines"],
-    );
+    refused("t.tsv", "id\tt\n1\t\"a\n2\t7\"", "line 2: quotes may enclose one cell");
+    check("t.tsv --quoting double", "id\tt\n1\t\"a\n2\t7\"", r#"1 {"id":1,"t":"a\n2\t7"}"#, &[]);
 }
 
 #[test]
 fn short_and_bad_rows_are_named_or_set_aside() {
     let graph = r#"1 {"a":"x","b":"y","id":1} | 2 {"a":"z","id":2}"#;
-    check("t.csv", "id,a,b\n1,x,y\n2,z", graph, &["line 3: 2 cells separated by ',', and the header has 3"]);
+    check(
+        "t.csv",
+        "id,a,b\n1,x,y\n2,z\n",
+        graph,
+        &["line 3: 2 cells separated by ',', and the header has 3"],
+    );
     let directory = tempfile::tempdir().unwrap();
     let rejects = directory.path().join("bad.jsonl");
     let file = "id,n:int\r\n1,2\r\n2\r\n3,x\r\n4,\"5\"6\r\n1,9\r\n6,1,1\r\n7,8";
@@ -89,14 +90,10 @@ fn keys_stay_as_written_and_doubtful_numbers_are_told() {
     check("t.csv", "id\n1.1\n1.10", r#"1.1 {"id":"1.1"} | 1.10 {"id":"1.10"}"#, &["\"1.10\" would change"]);
     check("t.csv", "id,x\n1.5,.25", r#"1.5 {"id":1.5,"x":0.25}"#, &[]);
     let lists = "id,l\na,\"1,2\"";
-    check(
-        "t.csv",
-        lists,
-        r#"a {"id":"a","l":1.2}"#,
-        &["decimal comma; for lists say --column-type l:string"],
-    );
+    refused("t.csv", lists, "a number or a list: say --decimal comma, or --column-type l:string");
+    check("t.csv --decimal comma", lists, r#"a {"id":"a","l":1.2}"#, &[]);
     check("t.csv --column-type l:string", lists, r#"a {"id":"a","l":"1,2"}"#, &[]);
-    refused("t.csv --column-type m:int", lists, "no file has the column \"m\"");
+    refused("t.csv --column-type m:int", "id\n1", "no file has the column \"m\"");
 }
 
 #[test]
@@ -104,42 +101,16 @@ fn missing_value_marks_are_assumed_only_among_numbers() {
     let file = "id,n,t\nNA,12,NA\nb,\\N,x";
     let notices = ["\\N in column \"n\" is read as a missing value", "NA in column \"t\" is kept as text"];
     check("t.csv", file, r#"NA {"id":"NA","n":12,"t":"NA"} | b {"id":"b","t":"x"}"#, &notices);
-    check(
-        "t.csv --null x",
-        file,
-        r#"NA {"id":"NA","n":"12","t":"NA"} | b {"id":"b","n":"\\N"}"#,
-        &["--null '\\N'"],
-    );
+    refused("t.csv --null x", file, "--null '\\N' or --column-type n:string");
     check("t.csv --null ?", "id,n\na,1\nb,?", r#"a {"id":"a","n":1} | b {"id":"b"}"#, &[]);
     refused("t.csv", "id,n:int\na,NULL", "--null NULL");
 }
 
 #[test]
-fn dates_are_pointed_out_and_day_and_month_never_guessed() {
+fn a_declared_column_reads_dates_in_the_named_order() {
     let date = r#"a {"d":"2024-01-31","id":"a"} date"#;
-    for (text, order) in [
-        ("2024-01-31", ""),
-        ("2024/01/31", ""),
-        ("31 Jan 2024", ""),
-        ("\"January 31, 2024\"", ""),
-        ("31.01.2024", "dmy"),
-        ("1/31/2024", "mdy"),
-    ] {
-        let file = format!("id,d\na,{text}");
-        check(
-            "t.csv",
-            &file,
-            &format!(r#"a {{"d":"{}","id":"a"}}"#, text.trim_matches('"')),
-            &["--column-type d:date"],
-        );
-        match order {
-            "" => check("t.csv --column-type d:date", &file, date, &[]),
-            order => {
-                refused("t.csv --column-type d:date", &file, "--date-order");
-                check(&format!("t.csv --column-type d:date --date-order {order}"), &file, date, &[]);
-            }
-        }
-    }
+    refused("t.csv", "id,d:date\na,1/2/2024", "--date-order");
+    check("t.csv", "id,d:date\na,1/31/2024", date, &[]);
     check(
         "t.csv --date-order mdy",
         "id,d:localdatetime\na,1/2/2024 1:05 PM",
@@ -169,12 +140,9 @@ fn the_tables_of_other_tools_keep_their_meaning() {
     );
     check("t.csv", "_id,age\nk,30", r#"k {"_id":"k","age":30}"#, &[]);
     let rows = "\"0\",\":A\",\"12\",\"\",,,\n,,,,\"0\",\"0\",\"K\"";
-    check(
-        "t.csv",
-        format!("_id,_labels,n,t,_start,_end,_type\n{rows}"),
-        r#"0 {"n":"12"} A | 0-K->0 {}"#,
-        &["--column-type n:int"],
-    );
+    let untyped = format!("_id,_labels,n,t,_start,_end,_type\n{rows}");
+    refused("t.csv", &untyped, "--column-type n:int or --column-type n:string");
+    check("t.csv --column-type n:string", &untyped, r#"0 {"n":"12"} A | 0-K->0 {}"#, &[]);
     check(
         "t.csv",
         format!("_id:id,_labels:label,n:long,t,_start:id,_end:id,_type:label\n{rows}"),
@@ -194,8 +162,6 @@ fn json_of_other_tools_is_read_or_named() {
     refused("g.json", r#"{"id":1,"label":"a","outE":{"k":[]}}"#, "GraphSON");
     let point = r#"{"type":"node","id":"0","properties":{"at":{"crs":"wgs-84","latitude":1.5,"longitude":2.5,"height":null}}}"#;
     check("g.json", point, r#"0 {"at":[4326,2.5,1.5]} point"#, &[]);
-    let date = r#"{"type":"node","id":"0","properties":{"built":"2001-03-01"}}"#;
-    check("g.json", date, r#"0 {"built":"2001-03-01"}"#, &["--column-type built:date"]);
     refused("neo4j.dump", b"DZV1\x28\xb5\x2f\xfd", "a dump of Neo4j");
 }
 
@@ -237,12 +203,6 @@ fn no_guess_drops_a_line_or_a_member() {
         &[r#"["ties"] are left out"#],
     );
     check("t.csv", "Exported,today\nid,name\na,A", r#"a {"id":"a","name":"A"}"#, &["header in line 2"]);
-    check(
-        "t.csv",
-        "id,n\na,1\nb,-\nc,?",
-        r#"a {"id":"a","n":"1"} | b {"id":"b","n":"-"} | c {"id":"c","n":"?"}"#,
-        &["--null '-'"],
-    );
 }
 
 #[test]
@@ -255,7 +215,7 @@ fn gzip_is_unpacked_up_to_a_limit() {
     refused("e.gz", &packed[..packed.len() - 9], "cut off");
 }
 
-fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
+pub(super) fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(std::io::Cursor::new(Vec::new()));
     let mut add = |name: &str, xml: &str| {
         archive.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
@@ -271,14 +231,17 @@ fn workbook(sheets: &[(&str, &str)]) -> Vec<u8> {
         let cell = |cell: &str| match (cell.strip_prefix('\''), cell.strip_prefix('@')) {
             (Some(text), _) => format!(r#"<c t="inlineStr"><is><t>{text}</t></is></c>"#),
             (_, Some(days)) => format!(r#"<c s="1"><v>{days}</v></c>"#),
+            _ if cell.starts_with('=') => format!("<c><f>{}</f></c>", &cell[1..]),
             _ => format!("<c><v>{cell}</v></c>"),
         };
+        // XML may follow the rows.
+        let (rows, rest) = rows.split_at(rows.find('<').unwrap_or(rows.len()));
         let rows = String::from_iter(
             rows.lines().map(|row| format!("<row>{}</row>", String::from_iter(row.split(' ').map(cell)))),
         );
         add(
             &format!("xl/worksheets/{name}.xml"),
-            &format!("<worksheet><sheetData>{rows}</sheetData></worksheet>"),
+            &format!("<worksheet><sheetData>{rows}</sheetData>{rest}</worksheet>"),
         );
         listed += &format!(r#"<sheet name="{name}" r:id="{name}"/>"#);
         relations += &relation(name, "worksheet", &format!("worksheets/{name}.xml"));
@@ -340,20 +303,8 @@ fn the_escapes_of_postgresql_and_mysql_are_decoded_on_request() {
     let graph = r#"1 {"id":1,"t":"a,\"\"\nb"} | 2 {"id":2,"t":"c,d"} | 3 {"id":3,"t":"Nx"}"#;
     check("t.csv --quoting escaped", outfile, graph, &[]);
     refused("t.csv --quoting escaped", "id,t\n1,\"a\\\nb\"\n2,\"c", "line 4: a quotation mark is not closed");
-    check(
-        "t.tsv",
-        "id\tt\n1\ta\\nb",
-        r#"1 {"id":1,"t":"a\\nb"}"#,
-        &["line 2: backslashes", "--quoting escaped"],
-    );
-}
-
-#[test]
-fn a_number_that_loses_its_grouping_or_its_digits_gets_a_notice() {
-    let notice = r#"line 2: "192.168.100.200" in column "ip" is read as 192168100200"#;
-    check("t.csv", "id;ip\n1;192.168.100.200", r#"1 {"id":1,"ip":192168100200}"#, &[notice, "ip:string"]);
-    let rounded = r#"1 {"id":1,"n":1.5} | 2 {"id":2,"n":9007199254740992.0}"#;
-    check("t.csv", "id,n\n1,1.5\n2,9007199254740993", rounded, &["line 3: \"9007199254740993\" is rounded"]);
+    refused("t.tsv", "id\tt\n1\ta\\nb", "--quoting escaped");
+    check("t.csv", "id,t\n1,a\\nb", r#"1 {"id":1,"t":"a\\nb"}"#, &["line 2: backslashes"]);
 }
 
 #[test]
@@ -361,13 +312,11 @@ fn no_column_is_lost_and_no_header_becomes_data() {
     check("t.csv", "id,_type,_start\n1,a,2", r#"1 {"_start":2,"_type":"a","id":1}"#, &[]);
     check("t.csv", ",id\n0,1", r#"1 {"column 1":0,"id":1}"#, &["column 1:int"]);
     check("t.csv", "id,n\n1,2\nid,n\n\u{feff}id,n\n3,4", r#"1 {"id":1,"n":2} | 3 {"id":3,"n":4}"#, &[]);
-    check("t.csv", "id\na\nTotal", r#"a {"id":"a"} | Total {"id":"Total"}"#, &["line 3: the last row"]);
+
     check("t.csv --columns id,n", "id,n\nid,n", r#"id {"id":"id","n":"n"}"#, &[]);
     check("t.tsv", "# id\tparent\n1\t1", r#"1 {"id":1} | 1-RELATED_TO->1 {}"#, &[]);
     refused("t.tsv", "#id\tname\n1\tAnn", "--key");
     check("t.tsv --key #id", "#id\tname\n1\tAnn", r##"1 {"#id":1,"name":"Ann"}"##, &[]);
-    let graph = r#"1 {"id":1} | NA {"id":"NA"} | 1-RELATED_TO->NA {}"#;
-    check("t.csv --missing-nodes create", "from,to\n1,NA", graph, &["line 2: NA is read as the key"]);
     refused("t.csv --null NA", "id,n\nNA,1", "because --null names it");
 }
 
