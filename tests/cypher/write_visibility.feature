@@ -1,5 +1,5 @@
 Feature: A clause sees all writes of earlier clauses, and a row those of earlier rows
-  Within one row, consecutive property items of a SET read all their right-hand sides before they assign any.
+  Within one row, consecutive property items of one variable read all their right-hand sides before they assign any.
 
   Scenario: SET swaps two properties
     Given having executed:
@@ -18,7 +18,7 @@ Feature: A clause sees all writes of earlier clauses, and a row those of earlier
       | s.left | s.right |
       | 8      | 5       |
 
-  Scenario: SET swaps between two nodes
+  Scenario: An assignment to another variable sees the one before
     Given having executed:
       """
       CREATE (:Card {n: 'a', pos: 1}), (:Card {n: 'b', pos: 2})
@@ -29,7 +29,29 @@ Feature: A clause sees all writes of earlier clauses, and a row those of earlier
       """
     Then the result should be, in any order:
       | a.pos | b.pos |
-      | 2     | 1     |
+      | 2     | 2     |
+
+  Scenario Outline: No assignment is lost where two targets are the same property
+    Given having executed:
+      """
+      CREATE (:Account {balance: 100})-[:OWES {balance: 100}]->(:Bank)
+      """
+    When executing query:
+      """
+      MATCH (a:Account)-[r]->(), (b:Account) MATCH ()-[s]->() WITH *, 'balance' AS key <clause> RETURN a.balance, r.balance
+      """
+    Then the rows should be, in any order: [100, 100]
+
+    Examples:
+      | clause                                                                               |
+      | SET a.balance = a.balance - 30, b.balance = b.balance + 30                           |
+      | SET r.balance = r.balance - 30, s.balance = s.balance + 30                           |
+      | SET a[key] = a[key] - 30, a['bal' + 'ance'] = a.balance + 30                         |
+      | LET c = a SET a.balance = a.balance - 30, c.balance = c.balance + 30                 |
+      | SET a.balance = a.balance - 30, (startNode(r)).balance = a.balance + 30              |
+      | SET a.balance = a.balance - 30, b.balance = coalesce(b.balance, COUNT { () }) + 30   |
+      | MERGE (:Bank) ON MATCH SET a.balance = a.balance - 30, b.balance = b.balance + 30    |
+      | FOREACH (x IN [30] \| SET a.balance = a.balance - x, b.balance = b.balance + x)      |
 
   Scenario: ON MATCH reads the previous value
     Given having executed:
@@ -57,14 +79,14 @@ Feature: A clause sees all writes of earlier clauses, and a row those of earlier
       | i                          |
       | (:Item {a: 2, b: 3, c: 1}) |
 
-  Scenario: SET swaps between a node and a relationship
+  Scenario: A node and a relationship swap through a variable
     Given having executed:
       """
       CREATE (:Item {a: 1, b: 2, c: 3})-[:IN {a: 4, b: 5}]->(:Box)
       """
     When executing query:
       """
-      MATCH (i)-[r]->() SET i.a = r.a, r.a = i.a RETURN i.a, r.a
+      MATCH (i)-[r]->() WITH i, r, i.a AS old SET i.a = r.a, r.a = old RETURN i.a, r.a
       """
     Then the result should be, in any order:
       | i.a | r.a |

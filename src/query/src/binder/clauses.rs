@@ -172,10 +172,7 @@ impl Binder<'_> {
             _ => !operator.is_immutable_lookup() && !matches!(operator, Operator::Set(_)),
         };
         if plan.iter().any(is_more_than_subquery) && reads_own_writes(items) {
-            let is_assignment = |item: &ast::SetItem| {
-                matches!(item, ast::SetItem::Property { .. } | ast::SetItem::Dynamic { .. })
-            };
-            let mut groups = items.chunk_by(|a, b| is_assignment(a) && is_assignment(b));
+            let mut groups = items.chunk_by(are_simultaneous);
             let (each, ()) = self.capture(|binder| groups.try_for_each(|group| binder.set_at_once(group)))?;
             plan = vec![Operator::Perform { plan: each, list: None, names: Names::default() }];
         }
@@ -185,7 +182,10 @@ impl Binder<'_> {
 
     fn set_at_once(&mut self, items: &[ast::SetItem]) -> Result<(), Error> {
         let mut bound = Vec::new();
-        for item in items {
+        for (place, item) in items.iter().enumerate() {
+            if place > 0 && is_assignment(item) && !are_simultaneous(&items[place - 1], item) {
+                bound.push(SetItem::Assignments(Vec::new()));
+            }
             match item {
                 ast::SetItem::Property { entity, name, value } => {
                     assign(
@@ -311,6 +311,29 @@ fn reads_own_writes(items: &[ast::SetItem]) -> bool {
         kind => matches!(kind, ExpressionKind::Index(..) | ExpressionKind::MapProjection { .. }),
     };
     values.iter().any(|value| value.any(&is_read))
+}
+
+fn is_assignment(item: &ast::SetItem) -> bool {
+    matches!(item, ast::SetItem::Property { .. } | ast::SetItem::Dynamic { .. })
+}
+
+/// Whether two adjacent items of a `SET` both read before either writes. As in Neo4j, they must spell the same entity and name their
+/// properties: two variables or two computed names may mean one property, and the first assignment would be lost.
+pub(super) fn are_simultaneous(first: &ast::SetItem, second: &ast::SetItem) -> bool {
+    matches!((named_target(first), named_target(second)), (Some((first, ..)), Some((second, ..))) if first == second)
+}
+
+/// The entity, the property and the value of an assignment whose property is known before it runs.
+pub(super) fn named_target(item: &ast::SetItem) -> Option<(&Expression, &Arc<str>, &Expression)> {
+    match item {
+        ast::SetItem::Property { entity, name, value }
+        | ast::SetItem::Dynamic {
+            entity,
+            name: Expression { kind: ExpressionKind::Literal(Value::String(name)), .. },
+            value,
+        } => Some((entity, name, value)),
+        _ => None,
+    }
 }
 
 fn assign(items: &mut Vec<SetItem>, assignment: Assignment) {

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use super::clauses::{are_simultaneous, named_target};
 use crate::{
     NameKind,
     notification::{Findings, NAMES_MAX, NameUse},
@@ -42,26 +43,21 @@ impl Usage {
 
     /// Notes an assignment that reads a property which an earlier one of its group assigns. It gets the old value.
     pub(super) fn add_assignments(&self, items: &[SetItem]) {
-        let mut assigned = BTreeSet::new();
-        for item in items {
-            let (entity, name, value) = match item {
-                SetItem::Property { entity, name, value } => (entity, Some(name), value),
-                SetItem::Dynamic { entity, value, .. } => (entity, None, value),
-                SetItem::Replace { .. } | SetItem::Merge { .. } | SetItem::Labels { .. } => {
-                    assigned.clear();
-                    continue;
-                }
-            };
-            value.any(&|part: &Expression| {
-                let ExpressionKind::Property(owner, name) = &part.kind else { return false };
-                let is_stale = matches!(&owner.kind, ExpressionKind::Variable(variable) if assigned.contains(&(variable, name)));
-                if is_stale {
-                    self.findings.borrow_mut().old_value.get_or_insert_with(|| (owner.at, Arc::clone(name)));
-                }
-                is_stale
-            });
-            if let (ExpressionKind::Variable(variable), Some(name)) = (&entity.kind, name) {
-                assigned.insert((variable, name));
+        for group in items.chunk_by(are_simultaneous) {
+            let mut assigned = BTreeSet::new();
+            for (entity, name, value) in group.iter().filter_map(named_target) {
+                value.any(&|part: &Expression| {
+                    let ExpressionKind::Property(owner, name) = &part.kind else { return false };
+                    let is_stale = assigned.contains(name) && **owner == *entity;
+                    if is_stale {
+                        self.findings
+                            .borrow_mut()
+                            .old_value
+                            .get_or_insert_with(|| (owner.at, Arc::clone(name)));
+                    }
+                    is_stale
+                });
+                assigned.insert(name);
             }
         }
     }

@@ -69,11 +69,11 @@ impl Model {
         self.flat_map(vec![rows], |model, row| model.set(action, &row).map(|()| vec![vec![row]]))
     }
 
-    /// Assigns from left to right. Consecutive `x.key = value` items read all their right-hand sides first.
+    /// Assigns from left to right. Consecutive `x.key = value` items of one variable read all their right-hand sides first.
     pub(super) fn set(&mut self, assignments: &Assignments, row: &Row) -> Result<()> {
-        for run in assignments
-            .chunk_by(|a, b| matches!((&a.1, &b.1), (Assignment::Property(..), Assignment::Property(..))))
-        {
+        for run in assignments.chunk_by(|a, b| {
+            a.0 == b.0 && matches!((&a.1, &b.1), (Assignment::Property(..), Assignment::Property(..)))
+        }) {
             let mut writes = Vec::new();
             for (var, assignment) in run {
                 let target = &row[var];
