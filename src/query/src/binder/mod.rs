@@ -12,6 +12,7 @@ mod clauses;
 mod creates;
 mod expressions;
 mod grouping;
+mod guards;
 mod labels;
 mod load_csv;
 mod merge;

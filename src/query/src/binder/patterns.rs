@@ -58,6 +58,7 @@ impl Binder<'_> {
     ) -> Result<(), Error> {
         let mut conditions = Vec::new();
         condition.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
+        self.check_guards(patterns, &mut conditions)?;
         match patterns.iter().find(|pattern| pattern.selector.is_some()) {
             Some(pattern) if patterns.len() > 1 => {
                 let message = "A pattern with SHORTEST or ANY is the only one of its MATCH: put the others into another";

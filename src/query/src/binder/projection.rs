@@ -77,10 +77,13 @@ impl Binder<'_> {
     fn items<'p>(&self, projection: &'p Projection, at: usize) -> Result<Vec<Item<'p>>, Error> {
         let mut items = Vec::new();
         if projection.has_star {
-            let names =
-                self.scope.names.keys().filter(|name| {
-                    !self.scope.outer.contains_key(*name) && !name.starts_with(Name::GENERATED)
-                });
+            // A named item replaces the variable of its name.
+            let named = BTreeSet::from_iter(projection.items.iter().map(|item| &item.name));
+            let names = self.scope.names.keys().filter(|name| {
+                !self.scope.outer.contains_key(*name)
+                    && !name.starts_with(Name::GENERATED)
+                    && !named.contains(name)
+            });
             items.extend(names.map(|name| Item { name: Arc::clone(name), expression: None, shadows: true }));
         }
         items.extend(projection.items.iter().map(|item| Item {

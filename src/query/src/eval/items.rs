@@ -37,16 +37,7 @@ impl Items {
         })
     }
 
-    /// The items of an expression that must be a list or null.
-    pub(crate) fn of(list: &Expr, row: &mut Values, env: &Environment<'_>) -> Result<Option<Self>, Error> {
-        match Self::try_of(list, row, env)? {
-            Ok(items) => Ok(Some(items)),
-            Err(Value::Null) => Ok(None),
-            Err(other) => Err(Error::type_mismatch(format!("Expected a list, got {}", kind_name(&other)))),
-        }
-    }
-
-    /// The items that a comprehension goes through. A single value counts as a list of one.
+    /// The items that a comprehension or a seek goes through. A single value counts as a list of one.
     pub(crate) fn coerced(
         list: &Expr,
         row: &mut Values,

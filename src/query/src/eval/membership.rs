@@ -9,7 +9,7 @@ use kotoba_base::hashed::HashSet;
 
 use super::{
     super::{error::Error, meter::Meter, value::Value},
-    Environment, Same, equal, kind_name, truth_value,
+    Environment, Same, equal, truth_value,
 };
 
 /// Shorter lists are scanned.
@@ -37,9 +37,8 @@ pub(super) fn contains(item: &Value, list: &Value, env: &Environment<'_>) -> Res
     let items = match list {
         Value::Null => return Ok(Value::Null),
         Value::List(items) => items,
-        other => {
-            return Err(Error::type_mismatch(format!("IN looks into a list, not into {}", kind_name(other))));
-        }
+        // As for `UNWIND`, a single value is a list of one.
+        single => return env.meter.tick(env.meter.cost(item)).map(|()| truth_value(equal(item, single))),
     };
     let cost = env.meter.cost(item);
     // For these types, `=` is unknown only against null and otherwise agrees with the index.

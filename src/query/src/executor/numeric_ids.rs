@@ -71,7 +71,7 @@ impl Stage {
             let (mut requests, mut ids, mut place) = (Requests::new(), Vec::new(), 0);
             while place < rows.len() && requests.pairs.len() < REQUESTS_MAX {
                 let env = session.run.env();
-                for item in Items::of(list, &mut rows[place].values, &env)?.into_iter().flatten() {
+                for item in Items::coerced(list, &mut rows[place].values, &env)?.into_iter().flatten() {
                     env.meter.tick(ROW_WORK)?;
                     if let Some(id) = as_integer(&item)
                         && requests.add(place, id, &mut self.held, env.meter)?

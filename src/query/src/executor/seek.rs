@@ -142,7 +142,7 @@ impl Seek<'_> {
     ) -> Result<(), Error> {
         let Some(filter) = node_filter(self.labels, self.equal, &mut row.values, env)? else { return Ok(()) };
         let Some((name, list)) = self.one_of else { return visit(filter) };
-        for item in Items::of(list, &mut row.values, env)?.into_iter().flatten() {
+        for item in Items::coerced(list, &mut row.values, env)?.into_iter().flatten() {
             env.meter.tick(env.meter.cost(&item))?;
             if item != Value::Null {
                 let mut filter = filter.clone();
@@ -263,7 +263,7 @@ impl Stage {
             let (mut requests, mut ids, mut place) = (Requests::new(), Vec::new(), 0);
             while place < rows.len() && requests.pairs.len() < REQUESTS_MAX {
                 let env = session.run.env();
-                for text in Items::of(texts, &mut rows[place].values, &env)?.into_iter().flatten() {
+                for text in Items::coerced(texts, &mut rows[place].values, &env)?.into_iter().flatten() {
                     env.meter.tick(ROW_WORK + env.meter.cost(&text))?;
                     let Value::String(text) = text else { continue };
                     // Another spelling of an id is another text.

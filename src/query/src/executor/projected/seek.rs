@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    eval::{equal, kind_name},
+    eval::equal,
     graph::Condition,
     meter::MemoryReservation,
     plan::{Expr, IndexOrder, IndexScan, Seek},
@@ -321,8 +321,9 @@ impl Probes {
                         rows.push(row as u32);
                     }
                 }
-                other => {
-                    return Err(Error::type_mismatch(format!("Expected a list, got {}", kind_name(other))));
+                single => {
+                    items.push(rows.len(), single.clone());
+                    rows.push(row as u32);
                 }
             }
         }
