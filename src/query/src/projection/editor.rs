@@ -4,7 +4,7 @@ use std::{cell::Cell, sync::Arc};
 
 use super::{
     DenseId, End, EntityKind, IndexKey, Link, ListId, PageSize, Projection, SortedIndex, TypeIndex,
-    identity_hash, link_rank, table_editor::TableEditor,
+    identity_prefix, link_rank, table_editor::TableEditor,
 };
 use crate::value::{Node, NodeId, Relationship};
 
@@ -128,9 +128,8 @@ impl ProjectionEditor {
         let tag_set = self.nodes.tag_set(&node.labels);
         let Some(id) = self.find_node(node.id) else {
             let id = self.nodes.insert(node.id.0, tag_set, None);
-            let (entry, identities) =
-                (identity_hash(node.id) | u64::from(id), &mut self.projection.by_identity);
-            identities.insert(identities.partition_point(|other| *other < entry), entry, self.size);
+            let rank = self.projection.identity_rank(&self.nodes.table, node.id);
+            self.projection.by_identity.insert(rank, identity_prefix(node.id) | u64::from(id), self.size);
             return self.reindexing(EntityKind::Node, id, |this| {
                 this.nodes.assign_numeric_id(id, allocated);
                 this.nodes.set_properties(id, &node.properties);
@@ -165,8 +164,8 @@ impl ProjectionEditor {
             }
         }
         self.reindexing(EntityKind::Node, id, |this| this.nodes.clear(id));
-        let (entry, identities) = (identity_hash(node) | u64::from(id), &mut self.projection.by_identity);
-        identities.remove(identities.partition_point(|other| *other < entry));
+        let rank = self.projection.identity_rank(&self.nodes.table, node);
+        self.projection.by_identity.remove(rank);
         self.nodes.remove(id);
         self.recent.take();
     }

@@ -21,8 +21,6 @@ mod type_index;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use xxhash_rust::xxh3::xxh3_64;
-
 pub(crate) use self::{
     adjacency::{Adjacency, Link, Links},
     cells::Cell,
@@ -94,7 +92,7 @@ impl PageSize {
 pub struct Projection {
     pub(crate) nodes: Table,
     pub(crate) relationships: Table,
-    /// The hash of each node's identity in the upper half, and its dense id in the lower one.
+    /// The nodes in the order of their identities: the first bytes of that in the upper half, and the dense id in the lower one.
     by_identity: Sequence<u64>,
     types: Directory<RelationshipType>,
     pub(crate) type_index: TypeIndex,
@@ -285,10 +283,21 @@ impl Projection {
     }
 
     fn find_node_in(&self, nodes: &Table, node: NodeId) -> Option<DenseId> {
-        let hash = identity_hash(node);
-        let rank = self.by_identity.partition_point(|entry| *entry < hash);
-        let candidates = self.by_identity.iter_from(rank).take_while(|entry| *entry >> 32 == hash >> 32);
-        candidates.map(|entry| *entry as DenseId).find(|id| *nodes.identity(*id) == node.0)
+        let id = *self.by_identity.get(self.identity_rank(nodes, node))? as DenseId;
+        (*nodes.identity(id) == node.0).then_some(id)
+    }
+
+    /// Where a node is in `by_identity`, or belongs.
+    fn identity_rank(&self, nodes: &Table, node: NodeId) -> usize {
+        let prefix = identity_prefix(node);
+        self.by_identity.partition_point(|entry| {
+            *entry < prefix || *entry >> 32 == prefix >> 32 && *nodes.identity(*entry as DenseId) < node.0
+        })
+    }
+
+    /// The nodes in the order of their identities, from a rank on.
+    pub(crate) fn nodes_by_identity(&self, rank: usize) -> impl Iterator<Item = DenseId> {
+        self.by_identity.iter_from(rank).map(|entry| *entry as DenseId)
     }
 
     pub(crate) fn find_relationship(&self, relationship: &Relationship) -> Option<DenseId> {
@@ -347,8 +356,8 @@ impl Projection {
     }
 }
 
-fn identity_hash(node: NodeId) -> u64 {
-    xxh3_64(&node.0) << 32
+fn identity_prefix(NodeId([a, b, c, d, ..]): NodeId) -> u64 {
+    u64::from_be_bytes([a, b, c, d, 0, 0, 0, 0])
 }
 
 /// Where the link of a relationship to a far node is in a list, or belongs.
