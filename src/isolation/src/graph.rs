@@ -46,6 +46,21 @@ impl Graph for Transaction {
         }
     }
 
+    async fn scan_sorted_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        let _memory = self.conversion_memory(filter.equal.iter().map(|(_, value)| value))?;
+        loop {
+            match self.sorted_nodes_like(filter, after, count).await {
+                Ok(page) => return Ok(page),
+                Err(error) => self.shrink_pages(error)?,
+            }
+        }
+    }
+
     fn projection(&self) -> Option<Arc<Projection>> {
         self.current_projection()
     }

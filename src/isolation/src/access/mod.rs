@@ -7,7 +7,8 @@
 //! | `lookup`, `numeric_ids` | entities by identity, value or numeric id |
 //! | `unique` | nodes by unique key, in one partition |
 //! | `scan`, `expand` | pages of entities and of hops, from the store |
-//! | `projected` | the same from the projection, behind a statement's first write |
+//! | `sorted_scan` | pages of nodes in the order of their identities |
+//! | `projected` | pages from the projection, behind a statement's first write |
 //! | `between` | the relationships between known nodes |
 //! | `search` | full-text and vector indexes |
 //! | `names` | the labels, types and property keys in use |
@@ -24,4 +25,5 @@ mod recorder;
 mod requests;
 pub mod scan;
 pub mod search;
+mod sorted_scan;
 mod unique;

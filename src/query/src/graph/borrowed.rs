@@ -32,6 +32,15 @@ impl<G: Graph> Graph for &mut G {
         (**self).scan_nodes(filter, after).await
     }
 
+    async fn scan_sorted_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        (**self).scan_sorted_nodes(filter, after, count).await
+    }
+
     fn is_spread(&self) -> bool {
         (**self).is_spread()
     }

@@ -77,6 +77,7 @@ dyn_graph! {
     }
     async {
         fn scan_nodes(&mut self, filter: &'a NodeFilter, after: Option<&'a [u8]>) -> Result<Page<Arc<Node>>, Failure>;
+        fn scan_sorted_nodes(&mut self, filter: &'a NodeFilter, after: Option<&'a [u8]>, count: usize) -> Result<Page<Arc<Node>>, Failure>;
         fn scan_through(&mut self, labels: &'a [Arc<str>], fragment: &'a Fragment, after: Option<&'a [u8]>) -> Result<Scanned, Failure>;
         fn relationships_from(&mut self, ids: &'a [(NodeId, RelationshipId)]) -> Result<Vec<Option<Arc<Relationship>>>, Failure>;
         fn knows_name(&mut self, kind: NameKind, name: &'a Arc<str>) -> Option<bool>;

@@ -6,6 +6,7 @@ mod host;
 mod precise;
 mod reads;
 mod schema;
+mod sorted_scan;
 
 use std::{collections::BTreeSet, fmt, future::Future, sync::Arc, time::Duration};
 
@@ -46,6 +47,17 @@ pub trait Graph: Send {
         filter: &NodeFilter,
         after: Option<&[u8]>,
     ) -> impl Future<Output = Result<Page<Arc<Node>>, Failure>> + Send;
+
+    /// Like [`Graph::scan_nodes`], in ascending order of identity, with about `count` nodes in a page. A `LIMIT` reads this. By default each
+    /// page costs a whole scan.
+    fn scan_sorted_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> impl Future<Output = Result<Page<Arc<Node>>, Failure>> + Send {
+        sorted_scan::select_page(self, filter, after, count)
+    }
 
     /// Whether nodes lie on other machines, so that it pays to send a [`Fragment`] there.
     fn is_spread(&self) -> bool {

@@ -101,6 +101,15 @@ impl Graph for Transaction {
         self.0.scan_nodes(filter, after).await
     }
 
+    async fn scan_sorted_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        self.0.scan_sorted_nodes(filter, after, count).await
+    }
+
     async fn find_nodes(&mut self, filters: &[NodeFilter]) -> Result<Vec<Vec<Arc<Node>>>, Failure> {
         self.0.find_nodes(filters).await
     }

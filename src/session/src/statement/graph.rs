@@ -90,6 +90,15 @@ impl Graph for Transaction {
         self.core.scan_nodes(filter, after).await
     }
 
+    async fn scan_sorted_nodes(
+        &mut self,
+        filter: &NodeFilter,
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Page<Arc<Node>>, Failure> {
+        self.core.scan_sorted_nodes(filter, after, count).await
+    }
+
     fn projection(&self) -> Option<Arc<Projection>> {
         self.core.projection()
     }
