@@ -27,6 +27,12 @@ impl Cluster {
         self.next_node().query(statement, Parameters::new()).await.expect(statement).rows
     }
 
+    pub(crate) async fn timestamp(&self) -> i64 {
+        let rows = self.query("CALL db.timestamp() YIELD timestamp RETURN timestamp").await;
+        let Value::Integer(timestamp) = rows[0][0] else { panic!("{rows:?}") };
+        timestamp
+    }
+
     pub(crate) async fn emptied(&self) -> &Self {
         self.query("MATCH (n) DETACH DELETE n").await;
         for (kind, list) in [("CONSTRAINT", "CONSTRAINTS"), ("INDEX", "INDEXES")] {
@@ -64,16 +70,21 @@ pub(crate) fn with_cluster(size: usize, test: impl AsyncFnOnce(&Cluster)) {
     with_limits(size, &ResourceLimits::default(), test);
 }
 
-/// Clusters run one after the other, so that few cores do not cause elections.
 pub(crate) fn with_limits(size: usize, limits: &ResourceLimits, test: impl AsyncFnOnce(&Cluster)) {
+    with_nodes(&vec![limits.clone(); size], test);
+}
+
+/// A node for each of the limits. Clusters run one after the other, so that few cores do not cause elections.
+pub(crate) fn with_nodes(limits: &[ResourceLimits], test: impl AsyncFnOnce(&Cluster)) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
-    let listeners: Vec<_> = (0..size).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
+    let listeners: Vec<_> =
+        limits.iter().map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
     let addresses: Vec<_> = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut cluster = Cluster { nodes: Vec::new(), turn: Cell::new(0) };
-        for (listener, address) in listeners.into_iter().zip(&addresses) {
+        for ((listener, address), limits) in listeners.into_iter().zip(&addresses).zip(limits) {
             let name = format!("node-{}", cluster.nodes.len() + 1);
             let peers = addresses.iter().filter(|other| *other != address).map(ToString::to_string);
             let config = ClusterConfig { partition_count: 4, ..ClusterConfig::default() };

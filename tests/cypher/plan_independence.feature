@@ -104,7 +104,7 @@ Feature: A plan does not change an outcome, nor whether a search ends
       """
     When executing query:
       """
-      CALL () { <before> MATCH (t:Ticket) <after> <first> LIMIT 4 UNION <before> MATCH (:Hub)-->(t) <after> SKIP 4 }
+      CALL () { <before> MATCH (t:Ticket)<--(:Hub) <after> LIMIT 1 UNION <before> MATCH (t:Ticket)<--(:Hub) <after> SKIP 1 }
       RETURN count(*) AS v
       """
     Then the result should be, in any order:
@@ -112,10 +112,10 @@ Feature: A plan does not change an outcome, nor whether a search ends
       | 12 |
 
     Examples:
-      | before          | after                                | first  |
-      |                 | RETURN t.k                           | SKIP 0 |
-      |                 | RETURN t.k ORDER BY t.rank           |        |
-      |                 | RETURN DISTINCT t.k                  | SKIP 0 |
-      |                 | WITH t ORDER BY t.rank RETURN t.k    | SKIP 0 |
-      |                 | UNWIND [t.k] AS k RETURN k           | SKIP 0 |
-      | UNWIND [1] AS i | RETURN t.k                           | SKIP 0 |
+      | before          | after                                |
+      |                 | RETURN t.k                           |
+      |                 | RETURN t.k ORDER BY t.rank           |
+      |                 | RETURN DISTINCT t.k                  |
+      |                 | WITH t ORDER BY t.rank RETURN t.k    |
+      |                 | UNWIND [t.k] AS k RETURN k           |
+      | UNWIND [1] AS i | RETURN t.k                           |

@@ -10,7 +10,7 @@ use super::{
     graph::{Counted, Schema},
     plan::{
         Annotation, Operator, Plan, Planner, ProjectionPlan, SlotSet, count_rows, find_reachability,
-        find_unread, narrow, plan_for_projection, push_down,
+        find_unread, narrow, plan_for_projection, push_down, use_sorted_scans,
     },
     projection::{IndexKey, Projection},
 };
@@ -72,10 +72,8 @@ impl Latest {
 
 impl Planned {
     fn for_projection(bound: &BoundStatement, schema: &Schema, projection: &Projection) -> Self {
-        let mut plan = bound.plan.clone();
-        crate::plan::order_first_page(&mut plan, bound.width, bound.columns.len());
         let ProjectionPlan { plan, annotations, wanted } =
-            plan_for_projection(plan, bound.columns.len(), schema, projection);
+            plan_for_projection(bound.plan.clone(), bound.columns.len(), schema, projection);
         let epoch = Some(Arc::clone(projection.epoch()));
         Self {
             plan,
@@ -106,6 +104,7 @@ impl Planned {
             count_rows(&mut plan);
         }
         Planner { schema: graph.schema, estimate, projection: None }.solve(&mut plan, SlotSet::ALL);
+        use_sorted_scans(&mut plan);
         if only_reads {
             push_down(&mut plan, || *is_spread.insert((graph.is_spread)()));
             find_unread(&mut plan);

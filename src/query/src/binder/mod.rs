@@ -140,8 +140,8 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
                 batches.exports.extend(live_slots(rest, width, columns.len()));
                 batches.consumer = super::plan::Consumer::of(rest);
             }
-            order_pages(&mut binder.plan, width, columns.len());
             keep_row_order(&mut binder.plan);
+            let width = order_pages(&mut binder.plan, width, columns.len());
             // A call without parentheses takes its arguments from parameters that the statement does not name.
             if let Some(Operator::Procedure { arguments, .. }) = binder.plan.first() {
                 parameters.extend(arguments.iter().filter_map(|argument| match argument {

@@ -221,7 +221,7 @@ impl Binder<'_> {
             plan: inner.plan,
             columns,
             writes: false,
-            repetition: Some(Repetition { length, hop, is_reachability: false }),
+            repetition: Some(Repetition { length, hop, is_reachability: false, is_sorted: false }),
             order: RowOrder::Any,
             names,
         });
@@ -322,7 +322,6 @@ impl Binder<'_> {
         inner.check_budget(pattern.at)?;
         inner.plan.extend([
             Operator::Sort {
-                is_best_effort: false,
                 keys: vec![SortKey { value: call("length", path), is_descending: false }],
                 limit: None,
             },

@@ -256,7 +256,7 @@ impl Binder<'_> {
             };
             let limit = enough.filter(|enough| !enough.is_volatile());
             limit.iter().for_each(|count| limit_search(&mut self.plan, &keys, count));
-            self.plan.push(Operator::Sort { keys, limit, is_best_effort: false });
+            self.plan.push(Operator::Sort { keys, limit });
         }
         self.plan.extend(skip.map(Operator::Skip));
         if let Some(count) = limit {

@@ -235,6 +235,24 @@ impl Batch {
         }
     }
 
+    /// The first `count` rows, where each comes as often as its weight says.
+    pub(super) fn first_copies(&self, count: usize) -> Vec<u32> {
+        let copies =
+            |row| std::iter::repeat_n(row as u32, usize::try_from(self.weight(row)).unwrap_or(usize::MAX));
+        (0..self.len()).flat_map(copies).take(count).collect()
+    }
+
+    /// Removes what [`Self::first_copies`] has returned.
+    pub(super) fn drop_copies(&mut self, rows: &[u32]) {
+        let last = rows.last().map_or(0, |last| *last as usize);
+        let left =
+            self.weight(last) - rows.iter().rev().take_while(|row| **row as usize == last).count() as u64;
+        *self = self.split_off(last + usize::from(left == 0));
+        if left > 0 {
+            self.weights[0] = left;
+        }
+    }
+
     /// Appends a row of another batch.
     #[inline]
     pub(super) fn push_from(&mut self, source: &Self, row: usize) {

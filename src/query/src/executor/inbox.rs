@@ -157,21 +157,13 @@ impl Inbox {
         if !has_ids && front.weights.is_empty() {
             return Ok(self.batches.pop_front().map(Batch::into_rows).unwrap_or_default());
         }
-        let copies =
-            |row| std::iter::repeat_n(row as u32, usize::try_from(front.weight(row)).unwrap_or(usize::MAX));
-        let rows: Vec<u32> = (0..front.len()).flat_map(copies).take(rows_max).collect();
+        let rows = front.first_copies(rows_max);
         let mut chunk = Batch { weights: Vec::new(), ..front.select(&rows) };
         self.chunk_start.get_or_insert(run.meter.work());
         if let Err(halt) = run.materialize_all(&mut chunk.columns, Detail::Whole) {
             return Err(self.on_halt(halt, rows.len()));
         }
-        let last = rows.last().map_or(0, |last| *last as usize);
-        let left =
-            front.weight(last) - rows.iter().rev().take_while(|row| **row as usize == last).count() as u64;
-        *front = front.split_off(last + usize::from(left == 0));
-        if left > 0 {
-            front.weights[0] = left;
-        }
+        front.drop_copies(&rows);
         self.batches.pop_front_if(|front| front.is_empty());
         self.adapt(rows.len(), run);
         Ok(chunk.into_rows())

@@ -44,6 +44,7 @@ mod set;
 mod shortest;
 mod shortest_fallback;
 mod sort;
+mod sort_each;
 mod sorter;
 mod spill;
 mod subquery;
@@ -153,6 +154,7 @@ enum State {
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
+    SortEach(Box<sort_each::Chunk>),
     Aggregate(Box<aggregate::Grouping>),
     Distinct(Box<distinct::Deduplicator>),
     Count(rows::Counting),
@@ -200,6 +202,7 @@ impl Stage {
         match operator {
             Operator::Projected(_)
             | Operator::Sort { .. }
+            | Operator::SortEach { .. }
             | Operator::Aggregate { .. }
             | Operator::Distinct(_) => Form::Columns,
             _ if self.annotation.is_columnar => Form::Columns,
@@ -249,8 +252,9 @@ impl Stage {
             Operator::Match(_) => {
                 Err(Error::run(Error::DATABASE, "", "A pattern was not planned: report this"))
             }
-            Operator::ScanNodes { slot, labels, equal, .. } => {
-                self.scan_nodes(*slot, labels, equal, session).await
+            Operator::ScanNodes { slot, labels, equal, is_sorted, .. } => {
+                let order = if *is_sorted { scan::ScanOrder::Identity } else { scan::ScanOrder::Any };
+                self.scan_nodes(*slot, labels, equal, order, session).await
             }
             Operator::SeekNodes { slot, labels, equal, one_of, access } => {
                 let seek = Seek { slot: *slot, labels, equal, one_of: one_of.as_ref() };
@@ -282,6 +286,7 @@ impl Stage {
                 self.apply(plan, Join::Outer(slots), *order, session).await
             }
             Operator::Ordered { plan, order } => self.apply(plan, Join::Inner, *order, session).await,
+            Operator::SortEach { plan, order } => self.sort_each(plan, *order, session).await,
             Operator::Call { plan, columns, repetition: Some(repetition), order, .. } => {
                 Box::pin(self.repeat(plan, columns, *repetition, *order, session)).await
             }
@@ -351,6 +356,7 @@ impl Stage {
     fn reset(&mut self, meter: &Meter) {
         match take(&mut self.state) {
             State::Inner(mut inner) => inner.pipeline.close(meter),
+            State::SortEach(mut chunk) => chunk.pipeline.close(meter),
             State::OuterJoin(mut join) => join.pipeline.close(meter),
             _ => {}
         }

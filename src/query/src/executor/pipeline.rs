@@ -13,14 +13,10 @@ use super::{
 use crate::{
     error::Error,
     eval::Values,
-    meter::{Meter, TIME_SLICE},
-    notification::unordered_limit,
+    meter::Meter,
     plan::{Operator, Plan},
     stack,
 };
-
-/// The work that a best-effort sort spends on further rows, once it has enough.
-const BEST_EFFORT_WORK: u64 = 4 * TIME_SLICE as u64;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
@@ -131,17 +127,10 @@ impl Pipeline {
             self.stages[0].deliver(&plan[0], input, &session.run.meter)?;
         }
         let mut at = last;
-        // A top-k that has enough rows and asks for better ones, and the meter's work at which it gives up.
-        let mut top: Option<(usize, u64)> = None;
+        // A top-k that has enough rows and asks for better ones.
+        let mut top: Option<usize> = None;
         loop {
             session.checkpoint(STEP_WORK).await?;
-            if let Some((place, _)) =
-                top.take_if(|(place, end)| at < *place && session.run.meter.work() > *end)
-            {
-                session.run.notify(unordered_limit());
-                self.stages[place].inbox.is_complete = true;
-                at = place;
-            }
             if let [Operator::SeekNodes { .. }, Operator::SeekNodes { .. }, ..] = plan[at..] {
                 Box::pin(seek::prefetch(&plan[at..], &mut self.stages[at..], session)).await?;
             }
@@ -171,7 +160,7 @@ impl Pipeline {
                 Output::Batch(batch) => {
                     run.meter.tick(batch.len())?;
                     let mut batch = stage.trim(batch);
-                    if let (0, Some((place, _))) = (at, top) {
+                    if let (0, Some(place)) = (at, top) {
                         batch = self.stages[place].apply_cutoff(batch, run);
                         if batch.is_empty() {
                             continue;
@@ -186,11 +175,7 @@ impl Pipeline {
                 }
                 Output::Hungry => {
                     if top.is_none() && stage.is_full_top() {
-                        let may_give_up = matches!(plan[at], Operator::Sort { is_best_effort: true, .. });
-                        top = Some((
-                            at,
-                            if may_give_up { run.meter.work() + BEST_EFFORT_WORK } else { u64::MAX },
-                        ));
+                        top = Some(at);
                     }
                     at -= 1;
                     continue;

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Direction, Error, Node, Relationship, Value,
+    meter::MemoryReservation,
     parser::ast::Length,
     plan::{Plan, Repetition, RowOrder, Slot},
 };
@@ -45,7 +46,7 @@ impl Stage {
         &mut self,
         plan: &Plan,
         columns: &[Slot],
-        Repetition { length, hop, is_reachability }: Repetition,
+        Repetition { length, hop, is_reachability, is_sorted }: Repetition,
         order: RowOrder,
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
@@ -67,12 +68,23 @@ impl Stage {
                 current.inner = None;
                 return Ok(Output::NOTHING_YET);
             };
+            if is_sorted {
+                // The search descends after each batch, so where batches end must not depend on the source.
+                let mut memory = MemoryReservation::default();
+                while let Some(more) = inner.next(plan, Join::Columns(columns), session).await? {
+                    memory.add(rows_bytes(&more, &session.run.meter), NAME, &session.run.meter)?;
+                    found.extend(more);
+                }
+                memory.release(&session.run.meter);
+                found.sort_by_key(|row| row.origin);
+            }
             inner.restore_origins(&mut found);
             (found, current.depth + 1)
         } else {
             repeater.search = None;
             self.held.release(&session.run.meter);
-            let batch = if order == RowOrder::Any && !is_reachability { session.run.batch } else { 1 };
+            let batch =
+                if order == RowOrder::Any && !is_reachability && !is_sorted { session.run.batch } else { 1 };
             let Some(rows) = self.inbox.take_many(batch) else { return Ok(self.inbox.wait()) };
             (rows, 0)
         };

@@ -17,6 +17,15 @@ use super::{
 };
 
 const NAME: &str = "A scan";
+/// Nodes that a sorted scan asks for at first, and at most. Each page is four times as large as the one before.
+const FIRST_SORTED_PAGE: usize = 256;
+const SORTED_PAGE_MAX: usize = 1 << 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanOrder {
+    Any,
+    Identity,
+}
 
 /// Rows that are joined with the nodes of a page, one after the other.
 #[derive(Debug, Default)]
@@ -30,6 +39,8 @@ pub(super) struct Scan {
     /// Where the next page begins. `None`: this is the first one, or there is no more.
     resume: Option<Vec<u8>>,
     is_last: bool,
+    /// The nodes that a sorted scan has asked for last.
+    page_size: usize,
 }
 
 impl Scan {
@@ -63,6 +74,7 @@ impl Stage {
         slot: Slot,
         labels: &[Arc<str>],
         equal: &[(Arc<str>, Expr)],
+        order: ScanOrder,
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let Some(scan) = begin(&mut self.state, &mut self.inbox, session.run.batch) else {
@@ -78,6 +90,11 @@ impl Stage {
             self.held.release(&session.run.meter);
             let filter = node_filter(labels, equal, &mut scan.rows[0].values, &session.run.env())?;
             let page = match &filter {
+                Some(filter) if order == ScanOrder::Identity => {
+                    scan.page_size =
+                        (4 * scan.page_size).clamp(bound!(FIRST_SORTED_PAGE, 2), SORTED_PAGE_MAX);
+                    session.graph.scan_sorted_nodes(filter, scan.resume.as_deref(), scan.page_size).await?
+                }
                 Some(filter) => session.graph.scan_nodes(filter, scan.resume.as_deref()).await?,
                 None => Page { items: Vec::new(), resume: None },
             };

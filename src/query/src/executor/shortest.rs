@@ -41,8 +41,9 @@ impl Stage {
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let ShortestPath { expand, length, .. } = sought;
-        // Any of the shortest may be the one that passes the filter.
-        let kind = if sought.path_filter.is_empty() { sought.kind } else { Shortest::All };
+        // Any of the shortest may be the one that passes the filter, or the least.
+        let kind =
+            if sought.path_filter.is_empty() && !expand.is_sorted { sought.kind } else { Shortest::All };
         let Some(rows) = self.inbox.take_many(SEARCHES.min(session.run.batch)) else {
             return Ok(self.inbox.wait());
         };
@@ -230,7 +231,7 @@ pub(super) fn step_row(
 
 impl Search {
     fn paths(&self) -> Box<dyn Iterator<Item = (Arc<Node>, Vec<Step>)> + Send + '_> {
-        Box::new(self.state.paths())
+        Box::new(self.state.paths(|relationship| relationship.id))
     }
 
     /// Follows a hop from the frontier of one end. Returns whether it is kept.

@@ -42,6 +42,12 @@ impl Stage {
         while found.is_empty() && !ways.is_empty() && sought.length.max.is_none_or(|max| length < max) {
             length += 1;
             ways = memory.lengthen(ways, sought, &mut row, session).await?;
+            if sought.expand.is_sorted {
+                let identity = |(relationship, _): &Step| relationship.id;
+                for ways in ways.values_mut() {
+                    ways.sort_unstable_by(|a, b| a.iter().map(identity).cmp(b.iter().map(identity)));
+                }
+            }
             if is_plain_cycle {
                 keep_first_arrivals(&mut ways, &mut seen, sought);
             }

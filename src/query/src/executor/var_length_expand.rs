@@ -1,6 +1,6 @@
 //! Variable-length expansion: all paths of one length at a time, with one read for each step.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use kotoba_base::hashed::{HashMap, HashSet};
 
@@ -22,6 +22,8 @@ use super::{
 };
 
 const NAME: &str = "A path of many steps";
+/// Ways in the first request of each length, where all its hops have to be sorted before one is followed.
+const FIRST_SORTED_WAYS: usize = 16;
 
 /// Ways from the nodes of some rows, all of the same length.
 #[derive(Debug, Default)]
@@ -40,6 +42,9 @@ pub(super) struct Walking {
     places: Vec<Vec<usize>>,
     hops: std::vec::IntoIter<Hop>,
     page_bytes: usize,
+    /// In a sorted expansion: the hops of each end, and the ways that have yet to follow theirs.
+    sorted_hops: HashMap<NodeId, Vec<Hop>>,
+    waiting: Range<usize>,
     /// By row, if only reachability matters.
     searches: HashMap<usize, Search>,
 }
@@ -83,7 +88,38 @@ impl Stage {
         if walking.hops.len() > 0 {
             return self.follow_hops(expand, length, &session.run);
         }
-        if let Some((expansion, resume)) = walking.request.take() {
+        if expand.is_sorted
+            && let Some((expansion, mut resume)) = walking.request.take()
+        {
+            self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
+            walking.sorted_hops.clear();
+            loop {
+                let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
+                session.run.count_hits(self.place, page.items.len() + expansion.from.len());
+                session.checkpoint(page.items.len() * ROW_WORK).await?;
+                let bytes = hops_bytes(&page.items);
+                self.held.add(bytes, NAME, &session.run.meter)?;
+                walking.page_bytes += if is_last { bytes } else { 0 };
+                for hop in page.items {
+                    walking
+                        .sorted_hops
+                        .entry(expansion.from[hop.from])
+                        .or_default()
+                        .push(Hop { from: 0, ..hop });
+                }
+                resume = page.resume;
+                if resume.is_none() {
+                    break;
+                }
+            }
+            walking
+                .sorted_hops
+                .values_mut()
+                .for_each(|hops| hops.sort_unstable_by_key(|hop| hop.relationship.id));
+        } else if let Some(way) = walking.waiting.next() {
+            let hops = walking.sorted_hops.get(&walking.ways[way].end().id).cloned().unwrap_or_default();
+            (walking.places, walking.hops) = (vec![vec![way]], hops.into_iter());
+        } else if let Some((expansion, resume)) = walking.request.take() {
             self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
             let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
             session.run.count_hits(self.place, page.items.len() + expansion.from.len());
@@ -184,7 +220,11 @@ impl Stage {
 impl Walking {
     /// Prepares the request for the hops of the next ways. Those that end at one node share its hops.
     fn request_next(&mut self, expand: &Expand, to: NodeFilter) {
-        let end = self.ways.len().min(self.next + BATCH);
+        let count = if expand.is_sorted { self.next.clamp(FIRST_SORTED_WAYS, BATCH) } else { BATCH };
+        let end = self.ways.len().min(self.next + count);
+        if expand.is_sorted {
+            self.waiting = self.next..end;
+        }
         let mut ends: Vec<(NodeId, usize)> =
             (self.next..end).map(|place| (self.ways[place].end().id, place)).collect();
         ends.sort_unstable();

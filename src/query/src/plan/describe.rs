@@ -79,6 +79,9 @@ impl Description {
     }
 }
 
+/// Follows the pattern of a sorted scan.
+pub(super) const BY_IDENTITY: &str = " by identity";
+
 /// Describes a plan: its operators in order, each before those inside it.
 pub(crate) fn describe(
     plan: &Plan,
@@ -173,6 +176,7 @@ impl Describer {
             }
             Operator::Optional { .. }
             | Operator::Ordered { .. }
+            | Operator::SortEach { .. }
             | Operator::Batches(_)
             | Operator::Merge(_) => inner.variables.keys().copied().collect(),
             Operator::ScanNodes { slot, .. }
@@ -213,8 +217,8 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
     let ordered = |order: RowOrder| if order == RowOrder::Any { "" } else { "in input order" }.to_owned();
     match operator {
         Operator::Match(_) => ("Match", String::new()),
-        Operator::ScanNodes { slot, labels, equal, access } => {
-            node_access(access, node(print, *slot, labels, equal))
+        Operator::ScanNodes { slot, labels, equal, access, is_sorted } => {
+            node_access(access, node(print, *slot, labels, equal) + if *is_sorted { BY_IDENTITY } else { "" })
         }
         Operator::SeekNodes { slot, labels, equal, one_of, access } => {
             let one_of = one_of.iter().map(|(key, list)| {
@@ -286,13 +290,10 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
             ("Aggregation", join((*keep..).zip(values).map(column), ", "))
         }
         Operator::Distinct(slots) => ("Distinct", join(slots.iter().map(|slot| print.slot(*slot)), ", ")),
-        Operator::Sort { keys, limit, is_best_effort } => {
+        Operator::Sort { keys, limit } => {
             let keys =
                 keys.iter().map(|key| print.expr(&key.value) + if key.is_descending { " DESC" } else { "" });
-            (
-                if limit.is_some() { "Top" } else { "Sort" },
-                join(keys, ", ") + if *is_best_effort { ", best effort" } else { "" },
-            )
+            (if limit.is_some() { "Top" } else { "Sort" }, join(keys, ", "))
         }
         Operator::Skip(count) => ("Skip", print.expr(count)),
         Operator::Limit { count, .. } => ("Limit", print.expr(count)),
@@ -307,6 +308,7 @@ fn words(operator: &Operator, print: &Printer, inner: &Printer, after: &Printer)
             repetition: Some(super::Repetition { length: Length { min, max }, .. }), ..
         } => ("Repeat", format!("{{{min},{}}}", max.map(|max| max.to_string()).unwrap_or_default())),
         Operator::Ordered { order, .. } | Operator::Call { order, .. } => ("Apply", ordered(*order)),
+        Operator::SortEach { order, .. } => ("PartialSort", ordered(*order)),
         Operator::Conditional { condition, .. } => ("ConditionalApply", print.expr(condition)),
         Operator::Reduce { list, slot, .. } => ("Reduce", print.iteration(*slot, list)),
         Operator::Rollup { kind, slot, .. } => {

@@ -2,7 +2,7 @@
 
 use super::{
     Access, IndexOrder, Projected, Scan, Seek,
-    describe::{hop, label_list, node_access},
+    describe::{BY_IDENTITY, hop, label_list, node_access},
     printer::{Printer, join, name},
 };
 use crate::projection::EntityKind;
@@ -21,7 +21,7 @@ pub(super) fn words(operator: &Projected, print: &Printer) -> (&'static str, Str
                 (EntityKind::Relationship, true) => "RelationshipCountFromCountStore",
                 (EntityKind::Relationship, false) => "RelationshipTypeScan",
             };
-            (title, scanned(scan, print) + SOURCE)
+            (title, scanned(scan, print) + if scan.is_sorted { BY_IDENTITY } else { "" } + SOURCE)
         }
         Projected::Seek(seek) => {
             let (title, details) = sought(seek, print);

@@ -81,9 +81,11 @@ impl Estimator<'_> {
             }
             Operator::Skip(count) => (rows - origins * constant(count).unwrap_or(0.0)).max(0.0),
             Operator::Optional { .. } | Operator::Merge(_) => inner.max(rows),
-            Operator::Ordered { .. } | Operator::Call { .. } | Operator::Union(_) | Operator::Batches(_) => {
-                inner
-            }
+            Operator::Ordered { .. }
+            | Operator::SortEach { .. }
+            | Operator::Call { .. }
+            | Operator::Union(_)
+            | Operator::Batches(_) => inner,
             _ => rows,
         }
     }

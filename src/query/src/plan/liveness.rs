@@ -6,8 +6,15 @@ use super::{Creation, Expr, LoadCsv, Operator, Pattern, Rollup, SetItem, Slot};
 
 /// The slots below `width` that a plan reads or returns in one of its `columns`. Its patterns must not be solved yet.
 pub(crate) fn live_slots(plan: &[Operator], width: usize, columns: usize) -> BTreeSet<Slot> {
-    let mut analysis = Analysis { live: BTreeSet::new(), width };
+    let mut analysis = Analysis { live: BTreeSet::new(), width, ignores_lengths: false };
     analysis.subplan(plan, |analysis| analysis.read_columns(columns));
+    analysis.live
+}
+
+/// At least the slots below `width` of which a plan reads more than `length()` or `size()`.
+pub(super) fn live_contents(plan: &[Operator], width: usize) -> BTreeSet<Slot> {
+    let mut analysis = Analysis { live: BTreeSet::new(), width, ignores_lengths: true };
+    analysis.subplan(plan, |_| {});
     analysis.live
 }
 
@@ -15,6 +22,7 @@ struct Analysis {
     live: BTreeSet<Slot>,
     /// Slots from here on no longer hold input values.
     width: usize,
+    ignores_lengths: bool,
 }
 
 impl Analysis {
@@ -72,6 +80,7 @@ impl Analysis {
             | Operator::Limit { .. }
             | Operator::Optional { .. }
             | Operator::Ordered { .. }
+            | Operator::SortEach { .. }
             | Operator::Rollup { .. }
             | Operator::Call { .. }
             | Operator::Batches(_)
@@ -126,7 +135,18 @@ impl Analysis {
     }
 
     fn evaluate<'e>(&mut self, values: impl IntoIterator<Item = &'e Expr>) {
-        self.read(values.into_iter().flat_map(Expr::slots));
+        for value in values {
+            if self.ignores_lengths { self.read_contents(value) } else { self.read(value.slots()) }
+        }
+    }
+
+    fn read_contents(&mut self, value: &Expr) {
+        match value {
+            Expr::Call(function, arguments)
+                if matches!((function.name, &arguments[..]), ("length" | "size", [Expr::Slot(_)])) => {}
+            Expr::Slot(slot) | Expr::IsNode(slot) => self.read([*slot]),
+            _ => value.each_child(&mut |child| self.read_contents(child)),
+        }
     }
 
     fn read_columns(&mut self, columns: usize) {

@@ -39,12 +39,13 @@ pub(crate) use self::{
     names::Names,
     optimizer::{
         Annotation, ProjectionPlan, Wanted, count_rows, find_reachability, find_unread, limit_search, narrow,
-        plan_for_projection, properties_read, push_down,
+        plan_for_projection, properties_read, push_down, use_sorted_scans,
     },
-    paging::{order_first_page, order_pages, saturating_sum},
+    paging::{order_pages, saturating_sum},
     path_search::{PathPart, PathSearch, Repetition},
     pattern::{
-        Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery, SubqueryCondition,
+        Page, Pattern, PatternNode, PatternPath, PatternRelationship, Segment, StepSubquery,
+        SubqueryCondition,
     },
     projected::{IndexOrder, IndexScan, Projected, Scan, Seek, Traversal},
     row_order::{RowOrder, keep_row_order},
@@ -82,6 +83,8 @@ pub(crate) enum Operator {
         labels: Vec<Arc<str>>,
         equal: Properties,
         access: Access,
+        /// They come in the order of their identities.
+        is_sorted: bool,
     },
     /// What a fragment makes of the nodes with some labels. Only a statement begins with it.
     Gather(Gather),
@@ -162,8 +165,6 @@ pub(crate) enum Operator {
     Sort {
         keys: Vec<SortKey>,
         limit: Option<Expr>,
-        /// The statement asks for no order, so the sort may give up on its input once it has enough rows.
-        is_best_effort: bool,
     },
     Skip(Expr),
     /// Lets some rows pass. Where an operator before it writes, it takes the others, too, and drops them.
@@ -180,6 +181,11 @@ pub(crate) enum Operator {
     },
     /// What the plan finds, in the order of the input rows.
     Ordered {
+        plan: Plan,
+        order: RowOrder,
+    },
+    /// A partial sort: what the plan finds and sorts for each input row, in the order of those rows.
+    SortEach {
         plan: Plan,
         order: RowOrder,
     },
@@ -364,6 +370,8 @@ pub(crate) struct Expand {
     pub(crate) is_scanned: bool,
     /// Of many steps: one path to each end is enough.
     pub(crate) is_reachability: bool,
+    /// Of many steps: paths come by length, and then by the identities of their relationships from `from` on. One shortest path is the first.
+    pub(crate) is_sorted: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
     /// On a store: what need not be fetched.
@@ -465,7 +473,7 @@ pub(crate) struct Merge {
 
 #[derive(Clone, Debug)]
 pub(crate) enum SetItem {
-    /// Consecutive assignments. All are evaluated before any takes effect.
+    /// Assignments that are all evaluated before any takes effect.
     Assignments(Vec<Assignment>),
     /// All properties, or those that the map names.
     Properties {
@@ -494,6 +502,7 @@ macro_rules! inner_plans {
         match $operator {
             Operator::Optional { plan, .. }
             | Operator::Ordered { plan, .. }
+            | Operator::SortEach { plan, .. }
             | Operator::Conditional { plan, .. }
             | Operator::Reduce { plan, .. }
             | Operator::Rollup { plan, .. }

@@ -1,204 +1,335 @@
-//! Gives the rows that a statement pages through an order that depends on neither the plan nor the node.
+//! Makes the order of rows repeatable wherever it decides a result: before `SKIP`, `LIMIT` and `collect()`.
 //!
-//! Rows that a pattern has found are sorted by the slots that later operators read: rows that are equal in those are interchangeable.
+//! Only patterns return rows in an order that depends on the plan or the source. The need for a repeatable order travels from the last
+//! operator to the first, until a sort or a grouping meets it. Each pattern on the way orders the matches of each input row: lazily in
+//! their [canonical order](super::join_order) for a page, and else by the slots that later operators read, since rows that are equal in
+//! those are interchangeable.
 
-use super::{Expr, Names, Operator, Pattern, Plan, RowOrder, Slot, SortKey, live_slots};
+use std::collections::{BTreeSet, btree_set};
+
+use super::{
+    Expr, Names, Operator, Page, Pattern, Plan, Rollup, RowOrder, Slot, SortKey, live_slots,
+    liveness::live_contents,
+    optimizer::merge_patterns::{can_merge, merge},
+    row_order::sorts_all_groups,
+    statistics::float,
+};
 use crate::{
     Value,
-    eval::AggregateKind,
-    parser::ast::{Arithmetic, Comparison, Selector},
+    eval::{Aggregate, AggregateKind},
+    parser::ast::{Arithmetic, Comparison, Shortest},
 };
 
+/// What a `SKIP` or `LIMIT` that is no constant is taken to be.
+const GUESSED_ROWS: f64 = 50.0;
+
+/// `width` bounds the plan's slots. Returns the new bound.
+pub(crate) fn order_pages(plan: &mut Plan, width: usize, columns: usize) -> usize {
+    let mut pager = Pager { width };
+    pager.rewrite(plan, &(0..columns).collect(), Need::Nothing);
+    pager.width
+}
+
+/// Which rows must come in a repeatable order.
+#[derive(Clone)]
+enum Need {
+    Nothing,
+    /// All, and all are read.
+    All,
+    /// All, but only the first ones may be read.
+    First(Page),
+}
+
+impl Need {
+    fn is_nothing(&self) -> bool {
+        matches!(self, Self::Nothing)
+    }
+
+    /// The need before an operator that reads all its input.
+    fn of_all(self) -> Self {
+        if self.is_nothing() { self } else { Self::All }
+    }
+
+    /// The need before an operator that may drop rows.
+    fn unbounded(self) -> Self {
+        if let Self::First(page) = self { Self::First(Page { bound: None, ..page }) } else { self }
+    }
+}
+
+/// The order of an operator's input, as the statement has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Order {
-    OneRow,
-    /// Any, as a pattern has found the rows.
-    Arbitrary,
-    /// Likewise, and there may be too many to sort unless the statement says so.
-    Unbounded,
-    /// The same in every run, though later patterns need not keep it.
+    /// There is one row, or the rows are groups in the order of their keys.
     Repeatable,
-    /// The same in every run, and promised to the user.
+    /// Any, as patterns have found the rows.
+    Arbitrary,
+    /// That of `ORDER BY`, `UNWIND` or the like, which the user may rely on. The matches of one such row have none.
     Promised,
 }
 
-/// `width` bounds the plan's slots.
-pub(crate) fn order_pages(plan: &mut Plan, width: usize, columns: usize) {
-    Pager { width, columns, is_output_paged: false }.rewrite(plan);
-}
-
-/// Sorts a first page, which often has a `LIMIT` alone, like the later pages. Such a statement must still be quick, so this is for a
-/// projection only, and the sort may give up unless it is that of one pass over some nodes.
-pub(crate) fn order_first_page(plan: &mut Plan, width: usize, columns: usize) {
-    let is_match = |operator: &Operator| {
-        matches!(
-            operator,
-            Operator::Match(_) | Operator::Optional { .. } | Operator::Call { repetition: Some(_), .. }
-        ) && !is_unbounded(operator)
-    };
-    let streams = |operator: &&Operator| {
-        is_match(operator)
-            || first_computed(operator).is_some()
-            || matches!(
-                operator,
-                Operator::Project { .. }
-                    | Operator::Filter(_)
-                    | Operator::Distinct(_)
-                    | Operator::BindPath(_)
-                    | Operator::SeekNumericIds { .. }
-                    | Operator::Conditional { .. }
-            )
-    };
-    let place = plan.iter().take_while(streams).count();
-    let Some(Operator::Limit { count, exhausts: false }) = plan.get(place) else { return };
-    let is_page = !matches!(count, Expr::Constant(Value::Integer(..1))) && !count.is_volatile();
-    if !is_page || !plan[..place].iter().any(is_match) || plan.iter().any(Operator::writes) {
-        return;
-    }
-    let keys = Pager { width, columns, is_output_paged: false }.tie_breakers(plan, place);
-    let Some(first_key) = keys.first() else { return };
-    let found = place - plan[..place].iter().rev().map_while(first_computed).count();
-    let is_one_pass = matches!(&plan[0], Operator::Match(pattern) if pattern.nodes.len() == 1 && pattern.relationships.is_empty()
-        && source_slot(first_key, &plan[1..found]) == Some(pattern.nodes[0].slot))
-        && !plan[1..found].iter().any(is_match);
-    let limit = Some(count.clone());
-    plan.insert(found, Operator::Sort { keys, limit, is_best_effort: !is_one_pass });
-}
-
-/// The slot that holds an ascending sort key before some operators. `None`: there is none, or they do not treat each value of it apart.
-pub(super) fn source_slot(key: &SortKey, operators: &[Operator]) -> Option<Slot> {
-    let slot_of = |expr: &Expr| if let Expr::Slot(slot) = expr { Some(*slot) } else { None };
-    let last = slot_of(&key.value).filter(|_| !key.is_descending)?;
-    operators.iter().rev().try_fold(last, |slot, operator| match operator {
-        Operator::Project { keep, items, .. } if slot >= *keep => slot_of(items.get(slot - keep)?),
-        Operator::Extend(values) => {
-            values.iter().find(|value| value.0 == slot).map_or(Some(slot), |value| slot_of(&value.1))
-        }
-        Operator::Distinct(slots) => slots.contains(&slot).then_some(slot),
-        Operator::Projected(projected) => (!projected.outputs().contains(&slot)).then_some(slot),
-        Operator::Optional { slots, .. } => (!slots.contains(&slot)).then_some(slot),
-        Operator::Project { .. } | Operator::Filter(_) => Some(slot),
-        _ => (first_computed(operator)? != slot).then_some(slot),
-    })
-}
-
-#[derive(Clone, Copy)]
-struct Pager {
-    width: usize,
-    columns: usize,
-    /// A `SKIP` of an outer plan follows.
-    is_output_paged: bool,
-}
-
-impl Pager {
-    fn rewrite(self, plan: &mut Plan) {
-        let mut skips = plan.iter().filter(|operator| matches!(operator, Operator::Skip(_))).count();
-        let (mut order, mut place) = (Order::OneRow, 0);
-        while place < plan.len() {
-            let is_paged = skips > 0 || self.is_output_paged;
-            if order == Order::Arbitrary && is_paged && fixes_order(&plan[place..]) {
-                let limit = rows_needed(&plan[place..]).filter(|limit| !limit.is_volatile());
-                let keys = self.tie_breakers(plan, place);
-                if !keys.is_empty() {
-                    plan.insert(place, Operator::Sort { keys, limit, is_best_effort: false });
-                    place += 1;
-                }
-                order = Order::Promised;
-            }
-            if matches!(order, Order::Arbitrary | Order::Unbounded)
-                && matches!(&plan[place], Operator::Sort { limit, .. } if is_paged || limit.is_some())
-            {
-                let mut ties = self.tie_breakers(plan, place);
-                if let Operator::Sort { keys, .. } = &mut plan[place] {
-                    ties.retain(|tie| keys.iter().all(|key| key.value != tie.value));
-                    keys.append(&mut ties);
-                }
-            }
-            skips -= usize::from(matches!(plan[place], Operator::Skip(_)));
-            // A stable sort of promised rows has no tie-breakers on its first page, so the later ones have none either.
-            let is_sorted_later = is_paged
-                && order == Order::Promised
-                && (plan[place..].iter().take_while(|later| !matches!(later, Operator::Skip(_))))
-                    .any(|later| matches!(later, Operator::Sort { .. }));
-            order = self.operator(&mut plan[place], order, is_paged && !is_sorted_later);
-            place += 1;
-        }
-        if self.is_output_paged && order == Order::Arbitrary {
-            plan.extend(sort_by(0..self.columns));
-        }
-    }
-
-    /// Returns the order of the operator's output.
-    fn operator(self, operator: &mut Operator, input: Order, is_paged: bool) -> Order {
-        let inner = match operator {
-            Operator::Call { columns, repetition: None, .. } => {
-                Self { columns: columns.len(), is_output_paged: is_paged, ..self }
-            }
-            Operator::Union(_) => Self { is_output_paged: is_paged, ..self },
-            Operator::Rollup { .. } => Self { columns: 1, is_output_paged: false, ..self },
-            _ => Self { columns: 0, is_output_paged: false, ..self },
-        };
-        operator.plans_mut().into_iter().for_each(|plan| inner.rewrite(plan));
-        let found = match operator {
-            Operator::Match(pattern) => new_slots(pattern),
-            Operator::Optional { slots, .. } | Operator::Call { columns: slots, repetition: Some(_), .. } => {
-                slots.clone()
-            }
-            Operator::PathSearch(search) => search.outputs().collect(),
-            Operator::Aggregate { keys, .. } if keys.is_empty() => return Order::OneRow,
-            Operator::Aggregate { .. } if matches!(input, Order::Arbitrary | Order::Unbounded) => {
-                return Order::Repeatable;
-            }
+impl Order {
+    fn after(self, operator: &Operator) -> Self {
+        match operator {
+            Operator::Aggregate { keys, .. } if keys.is_empty() || self != Self::Promised => Self::Repeatable,
             Operator::Sort { .. }
             | Operator::Unwind { .. }
             | Operator::LoadCsv(_)
             | Operator::Union(_)
-            | Operator::Procedure { .. }
-            | Operator::Call { .. } => {
-                return Order::Promised;
+            | Operator::Procedure { .. } => Self::Promised,
+            _ if self == Self::Promised => self,
+            Operator::Match(_) | Operator::PathSearch(_) | Operator::SeekNumericIds { .. } => Self::Arbitrary,
+            Operator::Optional { .. } | Operator::Call { .. } | Operator::Merge(_) | Operator::Batches(_) => {
+                match operator.children().fold(Self::Repeatable, Self::after) {
+                    Self::Promised => Self::Promised,
+                    Self::Repeatable | Self::Arbitrary => Self::Arbitrary,
+                }
             }
-            _ => return input,
-        };
-        if input != Order::Promised {
-            return if input == Order::Unbounded || is_unbounded(operator) {
-                Order::Unbounded
-            } else {
-                Order::Arbitrary
-            };
+            _ => self,
         }
-        // The matches of each input row are sorted apart.
-        if is_paged
-            && !is_unbounded(operator)
-            && let Some(sort) = sort_by(found.iter().copied())
-        {
-            let result = Operator::Project {
-                keep: 0,
-                items: found.iter().copied().map(Expr::Slot).collect(),
-                names: Some(Names::default()),
-            };
-            let plan = vec![operator.clone(), sort, result];
-            *operator = Operator::Call {
-                plan,
-                columns: found,
-                writes: false,
-                repetition: None,
-                order: RowOrder::Any,
-                names: Names::default(),
-            };
-        }
-        input
-    }
-
-    /// The keys for a sort at a place. What was just computed from other slots is left out, and may then be computed for one page only.
-    fn tie_breakers(self, plan: &[Operator], place: usize) -> Vec<SortKey> {
-        let computed = Vec::from_iter(plan[..place].iter().rev().map_while(first_computed));
-        let width = computed.iter().copied().fold(self.width, usize::min);
-        ascending(live_slots(&plan[place - computed.len()..], width, self.columns))
     }
 }
 
+struct Pager {
+    width: usize,
+}
+
+impl Pager {
+    /// `output` are the slots that are read after the plan.
+    fn rewrite(&mut self, plan: &mut Plan, output: &BTreeSet<Slot>, mut need: Need) {
+        let mut order = Order::Repeatable;
+        let orders = Vec::from_iter(plan.iter().map(|operator| {
+            let next = order.after(operator);
+            std::mem::replace(&mut order, next)
+        }));
+        let mut place = plan.len();
+        while place > 0 {
+            place -= 1;
+            if !need.is_nothing() {
+                place = merge_matches(plan, place);
+            }
+            self.mark_shortest_path(&mut plan[place..], output);
+            self.rewrite_inner(plan, place, output, &need);
+            need = self.operator(plan, place, orders[place], output, need);
+        }
+    }
+
+    /// Notes whether the choice among equally short paths shows in the result of a plan that begins with a pattern.
+    fn mark_shortest_path(&self, plan: &mut [Operator], output: &BTreeSet<Slot>) {
+        let is_search = has_shortest_path(&plan[0]);
+        let ([Operator::Match(pattern), rest @ ..], true) = (plan, is_search) else { return };
+        let mut read = live_contents(rest, self.width);
+        read.extend(passed_on(rest, output));
+        let searches = Vec::from_iter(pattern.relationships.iter().filter(|edge| edge.shortest.is_some()));
+        // A second path has to avoid the relationships of the first.
+        pattern.reads_shortest_path = searches.len() > 1
+            || read.contains(&searches[0].slot)
+            || pattern.paths.iter().any(|path| read.contains(&path.slot));
+    }
+
+    fn rewrite_inner(&mut self, plan: &mut Plan, place: usize, output: &BTreeSet<Slot>, need: &Need) {
+        let (inner_output, inner_need) = match &plan[place] {
+            Operator::Union(_) => (self.live(&plan[place + 1..], output), need.clone()),
+            Operator::Optional { plan: inner, .. }
+                if !need.is_nothing() || inner.iter().any(has_shortest_path) =>
+            {
+                (self.live(&plan[place + 1..], output), need.clone())
+            }
+            Operator::Merge(_) | Operator::Batches(_) if !need.is_nothing() => {
+                (self.live(&plan[place..], output), Need::All)
+            }
+            Operator::Call { columns, writes, repetition, .. } => {
+                let need = match (need, repetition) {
+                    (Need::First(_), Some(_)) => Need::All,
+                    (_, Some(_)) => Need::Nothing,
+                    (_, None) if *writes => need.clone().of_all(),
+                    (_, None) => need.clone(),
+                };
+                ((0..columns.len()).collect(), need)
+            }
+            Operator::Rollup { kind: Rollup::Collect(value), .. } => (value.slots(), Need::All),
+            _ => (BTreeSet::new(), Need::Nothing),
+        };
+        if let Operator::PathSearch(search) = &mut plan[place] {
+            // The search is a function of what its parts find, so this also fixes its choice among equally short paths.
+            for part in &mut search.parts {
+                self.rewrite(&mut part.plan, &(0..=part.variables.len()).collect(), Need::All);
+            }
+            return self.rewrite(&mut search.filter, &inner_output, inner_need);
+        }
+        for inner in plan[place].plans_mut() {
+            self.rewrite(inner, &inner_output, inner_need.clone());
+        }
+    }
+
+    /// Meets the need for an operator's output, and returns that for its input. New operators go to `place` or behind it.
+    fn operator(
+        &mut self,
+        plan: &mut Plan,
+        place: usize,
+        input: Order,
+        output: &BTreeSet<Slot>,
+        need: Need,
+    ) -> Need {
+        match &plan[place] {
+            // Only the number of rows matters, as in `EXISTS`.
+            Operator::Skip(_) | Operator::Limit { .. } if self.live(&plan[place..], output).is_empty() => {
+                Need::Nothing
+            }
+            Operator::Skip(_) | Operator::Limit { .. } => Need::First(page(&plan[place..])),
+            Operator::Aggregate { .. } => self.aggregate(plan, place, input, &need),
+            _ if need.is_nothing() => need,
+            Operator::Sort { .. } => self.break_ties(plan, place, input, output),
+            // Duplicates let a search skip most paths, but only if it may take any.
+            Operator::Distinct(slots) if plan[..place].iter().any(enumerates_paths) => {
+                if input != Order::Arbitrary {
+                    return Need::All;
+                }
+                let limit = if let Need::First(page) = need { page.bound } else { None };
+                plan.insert(place + 1, Operator::Sort { keys: ascending(slots.clone()), limit });
+                Need::Nothing
+            }
+            Operator::Match(_) | Operator::Call { repetition: Some(_), .. } => {
+                self.order_matches(plan, place, output, &need);
+                need.unbounded()
+            }
+            operator if operator.writes() => Need::All,
+            Operator::Project { .. } | Operator::BindPath(_) | Operator::Optional { .. } => need,
+            operator if first_computed(operator).is_some() => need,
+            _ => need.unbounded(),
+        }
+    }
+
+    fn order_matches(&self, plan: &mut Plan, place: usize, output: &BTreeSet<Slot>, need: &Need) {
+        let found = match (&mut plan[place], need) {
+            (Operator::Match(pattern), Need::First(page)) => return pattern.page = Some(page.clone()),
+            (Operator::Call { repetition: Some(repetition), .. }, Need::First(_)) => {
+                return repetition.is_sorted = true;
+            }
+            (Operator::Match(pattern), _) => {
+                pattern.order = RowOrder::Any;
+                new_slots(pattern)
+            }
+            (Operator::Call { columns, order, .. }, _) => {
+                *order = RowOrder::Any;
+                columns.clone()
+            }
+            _ => return,
+        };
+        if !found.is_empty() {
+            let live = self.live(&plan[place + 1..], output);
+            let keys = ascending(found.into_iter().filter(|slot| live.contains(slot)));
+            let inner = vec![plan[place].clone(), Operator::Sort { keys, limit: None }];
+            plan[place] = Operator::SortEach { plan: inner, order: RowOrder::Input };
+        }
+    }
+
+    /// A sort is stable, so the ties among promised rows must keep their order. Others are sorted by the slots that are read.
+    fn break_ties(&self, plan: &mut Plan, place: usize, input: Order, output: &BTreeSet<Slot>) -> Need {
+        if place > 0 && sorts_all_groups(&plan[place - 1..]) {
+            return Need::Nothing;
+        }
+        // What was just computed from other slots is left out, and may then be computed for one page only.
+        let computed = Vec::from_iter(plan[..place].iter().rev().map_while(first_computed));
+        let mut inputs = self.live(&plan[place - computed.len()..], output);
+        inputs.retain(|slot| computed.iter().all(|first| slot < first));
+        let read_later = self.live(&plan[place + 1..], output);
+        let Operator::Sort { keys, .. } = &mut plan[place] else { return Need::All };
+        let is_key = |slot: &Slot| keys.iter().any(|key| key.value == Expr::Slot(*slot));
+        if read_later.iter().all(is_key) {
+            return Need::Nothing;
+        }
+        if input != Order::Arbitrary {
+            return Need::All;
+        }
+        inputs.retain(|slot| !is_key(slot));
+        keys.extend(ascending(inputs));
+        Need::Nothing
+    }
+
+    fn aggregate(&mut self, plan: &mut Plan, place: usize, input: Order, need: &Need) -> Need {
+        let Operator::Aggregate { keep, keys, aggregates, is_input_ordered, .. } = &mut plan[place] else {
+            return Need::All;
+        };
+        let is_collect = |aggregate: &Aggregate| aggregate.kind == AggregateKind::Collect;
+        let (collects, orders_groups) =
+            (aggregates.iter().any(is_collect), !need.is_nothing() && !keys.is_empty());
+        if input != Order::Arbitrary {
+            return if collects || orders_groups && *is_input_ordered { Need::All } else { Need::Nothing };
+        }
+        *is_input_ordered &= !orders_groups;
+        if !collects {
+            return Need::Nothing;
+        }
+        // The sort holds only the operands, and by sorting whole rows it keeps the items of several lists aligned.
+        let (keep, mut items) = (*keep, Vec::new());
+        for operand in
+            keys.iter_mut().chain(aggregates.iter_mut().flat_map(|aggregate| &mut aggregate.arguments))
+        {
+            items.push(std::mem::replace(operand, Expr::Slot(keep + items.len())));
+        }
+        let slots = keep..keep + items.len();
+        self.width = self.width.max(slots.end);
+        let collected = aggregates.iter().filter(|aggregate| is_collect(aggregate));
+        let sort_keys =
+            ascending(collected.flat_map(|aggregate| aggregate.arguments.iter().flat_map(Expr::slots)));
+        let mut before = vec![Operator::Project { keep, items, names: Some(Names::of(slots.clone())) }];
+        before.extend(
+            aggregates.iter().all(Aggregate::ignores_duplicates).then(|| Operator::Distinct(slots.collect())),
+        );
+        before.push(Operator::Sort { keys: sort_keys, limit: None });
+        plan.splice(place..place, before);
+        Need::Nothing
+    }
+
+    /// The slots that the rest of a plan reads, or passes on to where `output` are read.
+    fn live(&self, rest: &[Operator], output: &BTreeSet<Slot>) -> BTreeSet<Slot> {
+        let mut live = live_slots(rest, self.width, 0);
+        live.extend(passed_on(rest, output));
+        live
+    }
+}
+
+/// The slots of `output` that the rest of a plan leaves as they are.
+fn passed_on<'a>(rest: &[Operator], output: &'a BTreeSet<Slot>) -> btree_set::Range<'a, Slot> {
+    let kept = rest.iter().filter_map(|operator| match operator {
+        Operator::Project { keep, .. } | Operator::Aggregate { keep, .. } => Some(*keep),
+        Operator::Union(_) => Some(0),
+        _ => None,
+    });
+    output.range(..kept.min().unwrap_or(usize::MAX))
+}
+
+/// Merges the pattern at a place with those before it, so that their order can begin at the most selective node of all. Returns its
+/// new place.
+fn merge_matches(plan: &mut Plan, mut place: usize) -> usize {
+    while let [.., Operator::Match(first), Operator::Match(second)] = &mut plan[..=place]
+        && can_merge(first, second)
+    {
+        merge(first, std::mem::take(second));
+        plan.remove(place);
+        place -= 1;
+    }
+    place
+}
+
+/// What a plan that begins with `SKIP` or `LIMIT` needs of its input.
+fn page(plan: &[Operator]) -> Page {
+    let rows = |count: &Expr| match count {
+        Expr::Constant(Value::Integer(count)) => float(count.unsigned_abs()),
+        _ => GUESSED_ROWS,
+    };
+    let (bound, rows) = match plan {
+        [Operator::Skip(skip), Operator::Limit { count, .. }, ..] => {
+            (Some(saturating_sum(skip, count)), rows(skip) + rows(count))
+        }
+        [Operator::Limit { count, .. }, ..] => (Some(count.clone()), rows(count)),
+        _ => (None, f64::INFINITY),
+    };
+    Page { bound: bound.filter(|bound| !bound.is_volatile()), rows }
+}
+
 /// The first slot of an operator that only adds values to each row.
-fn first_computed(operator: &Operator) -> Option<Slot> {
+pub(super) fn first_computed(operator: &Operator) -> Option<Slot> {
     match operator {
         Operator::Extend(values) => values.iter().map(|value| value.0).min(),
         Operator::Rollup { slot, .. }
@@ -208,41 +339,21 @@ fn first_computed(operator: &Operator) -> Option<Slot> {
     }
 }
 
-/// Whether it enumerates paths of any length.
-fn is_unbounded(operator: &Operator) -> bool {
+fn has_shortest_path(operator: &Operator) -> bool {
+    matches!(operator, Operator::Match(pattern) if pattern.relationships.iter().any(|edge| edge.shortest == Some(Shortest::One)))
+}
+
+/// Whether it has a variable-length or a quantified pattern.
+fn enumerates_paths(operator: &Operator) -> bool {
     match operator {
-        Operator::Match(pattern) => (pattern.relationships.iter())
-            .any(|edge| edge.shortest.is_none() && edge.length.is_some_and(|length| length.max.is_none())),
-        Operator::Call { repetition: Some(repetition), .. } => repetition.length.max.is_none(),
-        Operator::PathSearch(search) => search.selector == Selector::ALL,
-        Operator::Optional { plan, .. } => plan.iter().any(is_unbounded),
-        _ => false,
-    }
-}
-
-/// Whether a plan's first operator, which is no sort, turns the order of its input into a result.
-fn fixes_order(plan: &[Operator]) -> bool {
-    match &plan[0] {
-        Operator::Aggregate { aggregates, .. } => {
-            aggregates.iter().any(|aggregate| aggregate.kind == AggregateKind::Collect)
-                && plan.iter().any(|later| matches!(later, Operator::Unwind { .. }))
+        Operator::Match(pattern) => {
+            pattern.relationships.iter().any(|edge| edge.shortest.is_none() && edge.length.is_some())
         }
-        first => matches!(
-            first,
-            Operator::Skip(_)
-                | Operator::Limit { .. }
-                | Operator::Unwind { .. }
-                | Operator::Procedure { .. }
-                | Operator::Call { repetition: None, .. }
-        ),
-    }
-}
-
-fn rows_needed(plan: &[Operator]) -> Option<Expr> {
-    match plan {
-        [Operator::Skip(skip), Operator::Limit { count, .. }, ..] => Some(saturating_sum(skip, count)),
-        [Operator::Limit { count, .. }, ..] => Some(count.clone()),
-        _ => None,
+        Operator::Call { repetition: Some(_), .. } => true,
+        Operator::Optional { .. } | Operator::Call { .. } | Operator::Union(_) => {
+            operator.children().any(enumerates_paths)
+        }
+        _ => false,
     }
 }
 
@@ -254,14 +365,6 @@ fn new_slots(pattern: &Pattern) -> Vec<Slot> {
 
 fn ascending(slots: impl IntoIterator<Item = Slot>) -> Vec<SortKey> {
     slots.into_iter().map(|slot| SortKey { value: Expr::Slot(slot), is_descending: false }).collect()
-}
-
-fn sort_by(slots: impl IntoIterator<Item = Slot>) -> Option<Operator> {
-    Some(ascending(slots)).filter(|keys| !keys.is_empty()).map(|keys| Operator::Sort {
-        keys,
-        limit: None,
-        is_best_effort: false,
-    })
 }
 
 /// SKIP and LIMIT together. Programs give the largest integer for no limit.

@@ -14,6 +14,8 @@ pub(crate) struct Repetition {
     pub(crate) hop: Option<Direction>,
     /// One path to each end is enough.
     pub(crate) is_reachability: bool,
+    /// The order of the paths must not depend on how the plan batches its rows.
+    pub(crate) is_sorted: bool,
 }
 
 /// The shortest paths from a known node that match a sequence of parts, for each node where they end.

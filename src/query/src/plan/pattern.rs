@@ -20,6 +20,10 @@ pub(crate) struct Pattern {
     pub(crate) conditions: Vec<Expr>,
     pub(crate) subqueries: Vec<SubqueryCondition>,
     pub(crate) order: RowOrder,
+    /// A page is cut from the matches, which must come in their canonical order.
+    pub(crate) page: Option<Page>,
+    /// It matters which of several equally short paths is found.
+    pub(crate) reads_shortest_path: bool,
     /// The statement is too large to rank all parts at each step of the join order.
     pub(crate) has_narrow_search: bool,
 }
@@ -27,6 +31,15 @@ pub(crate) struct Pattern {
 impl Pattern {
     /// The parts that each step of a narrow search ranks.
     pub(crate) const NARROW_CANDIDATES: usize = 8;
+}
+
+/// How many of a pattern's first matches `SKIP` and `LIMIT` need.
+#[derive(Clone, Debug)]
+pub(crate) struct Page {
+    /// No input row needs more than so many. `None`: there is no `LIMIT`, or something before it drops rows.
+    pub(crate) bound: Option<Expr>,
+    /// An estimate, which only chooses the plan.
+    pub(crate) rows: f64,
 }
 
 /// A condition that reads the graph.

@@ -31,6 +31,8 @@ pub(crate) struct Scan {
     pub(crate) tags: Vec<Arc<str>>,
     /// Nothing reads the slot, so each row's weight is multiplied by the count.
     pub(crate) only_counts: bool,
+    /// The nodes come in the order of their identities.
+    pub(crate) is_sorted: bool,
 }
 
 /// For each row, the entities of a scan whose keys equal the row's values.

@@ -46,7 +46,7 @@ fn mark(plan: &mut [Operator], mut wanted: RowOrder) -> Rows {
 }
 
 /// Whether a plan begins with an aggregation, and then sorts by all of its keys. No two groups tie there, so their order is lost.
-fn sorts_all_groups(plan: &[Operator]) -> bool {
+pub(super) fn sorts_all_groups(plan: &[Operator]) -> bool {
     let [Operator::Aggregate { keep, keys, .. }, Operator::Sort { keys: order, .. }, ..] = plan else {
         return false;
     };

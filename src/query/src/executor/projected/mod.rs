@@ -12,6 +12,7 @@ mod reads;
 mod scan;
 mod seek;
 mod shortest;
+mod sorted_scan;
 mod walk;
 
 pub(super) use self::{apply::OuterJoin, hash_join::JoinTables, reads::ReadLog};
@@ -104,7 +105,7 @@ impl Stage {
             return Ok(batch.map_or_else(|| self.inbox.wait(), Output::Batch));
         };
         let batch = match (&mut **cursor, operator) {
-            (Cursor::Scan(cursor), Projected::Scan(scan)) => cursor.advance(inbox, scan, step)?,
+            (Cursor::Scan(cursor), Projected::Scan(scan)) => cursor.advance(inbox, scan, memory, step)?,
             (Cursor::Seek(cursor), Projected::Seek(seek)) => cursor.advance(inbox, seek, step)?,
             (Cursor::Expand(cursor), Projected::Expand(traversal)) => {
                 cursor.advance(inbox, traversal, step)?

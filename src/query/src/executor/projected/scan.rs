@@ -3,9 +3,11 @@
 use super::{
     super::{batch::Batch, inbox::Inbox},
     Step,
+    sorted_scan::SortedNodes,
 };
 use crate::{
     error::Error,
+    meter::MemoryReservation,
     plan::Scan,
     projection::{DenseId, EntityKind, Projection, Table, Tag},
 };
@@ -69,6 +71,7 @@ impl Pages {
 #[derive(Debug)]
 pub(crate) struct Scanning {
     pages: Pages,
+    sorted: SortedNodes,
     input: Batch,
     row: usize,
     count: Option<u64>,
@@ -76,13 +79,20 @@ pub(crate) struct Scanning {
 
 impl Scanning {
     pub(super) fn new(scan: &Scan, projection: &Projection) -> Self {
-        Self { pages: Pages::new(scan, projection), input: Batch::default(), row: 0, count: None }
+        Self {
+            pages: Pages::new(scan, projection),
+            sorted: SortedNodes::default(),
+            input: Batch::default(),
+            row: 0,
+            count: None,
+        }
     }
 
     pub(super) fn advance(
         &mut self,
         inbox: &mut Inbox,
         scan: &Scan,
+        memory: &mut MemoryReservation,
         step: Step<'_>,
     ) -> Result<Option<Batch>, Error> {
         let (run, table) = (step.run, step.run.projection().table(scan.kind));
@@ -98,9 +108,16 @@ impl Scanning {
             (self.input, self.row) = (input, 0);
         }
         let (mut rows, mut ids, start) = (Vec::new(), Vec::new(), run.meter.work());
-        while self.row < self.input.len() && ids.len() < run.batch && !run.meter.is_slice_over(start) {
-            if !(step.is_wanted(&self.input, self.row) && self.pages.read(table, &mut ids)) {
+        let size = if scan.is_sorted { self.sorted.next_batch_size(run) } else { run.batch };
+        while self.row < self.input.len() && ids.len() < size && !run.meter.is_slice_over(start) {
+            let has_more = step.is_wanted(&self.input, self.row)
+                && match scan.is_sorted {
+                    true => self.sorted.read(&self.pages, &mut ids, memory, run)?,
+                    false => self.pages.read(table, &mut ids),
+                };
+            if !has_more {
                 self.pages.rewind();
+                self.sorted.rewind();
                 self.row += 1;
             }
             run.meter.tick(16 + ids.len() - rows.len())?;

@@ -18,6 +18,7 @@ pub(crate) enum End {
 
 pub(crate) struct BidirectionalSearch<R, N: Entity> {
     kind: Shortest,
+    start: N,
     /// By [`End`].
     sides: [Side<R, N>; 2],
     meeting_nodes: Vec<N>,
@@ -35,7 +36,7 @@ struct Side<R, N: Entity> {
 impl<R: Entity, N: Entity> BidirectionalSearch<R, N> {
     pub(crate) fn new(from: N, to: N, kind: Shortest) -> Self {
         let meeting_nodes = Vec::from_iter((from.id() == to.id()).then(|| to.clone()));
-        Self { kind, sides: [from, to].map(Side::new), meeting_nodes }
+        Self { kind, start: from.clone(), sides: [from, to].map(Side::new), meeting_nodes }
     }
 
     /// The length of the paths that have been considered.
@@ -95,6 +96,10 @@ impl<R: Entity, N: Entity> BidirectionalSearch<R, N> {
         let [from, to] = &mut self.sides;
         let (side, other) = if end == End::From { (from, to) } else { (to, from) };
         let (id, predecessor) = (far.id(), || (relationship.clone(), near.clone()));
+        // Once the sides have met, this level is the last, and only further meetings matter.
+        if !self.meeting_nodes.is_empty() && id != other.root && !other.visited.contains_key(&id) {
+            return false;
+        }
         match side.visited.entry(id) {
             Entry::Vacant(entry) if id != side.root => {
                 entry.insert((side.depth, predecessor()));
@@ -111,19 +116,60 @@ impl<R: Entity, N: Entity> BidirectionalSearch<R, N> {
         true
     }
 
-    /// The first node and the steps of each path. They are built one at a time, since all may not fit in memory.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = (N, Vec<Neighbour<R, N>>)> {
-        let [from, to] = &self.sides;
-        let halves = (self.meeting_nodes.iter())
-            .flat_map(|middle| from.paths_to_root(middle.id()).map(move |back| (middle, back)));
-        halves.flat_map(move |(middle, back)| {
-            let (mut start, mut first_half) = (middle.clone(), Vec::new());
-            for (relationship, node) in back {
-                first_half.push((relationship, mem::replace(&mut start, node)));
+    /// The first node and the steps of each path, in the lexicographic order of their relationships' keys. So the first path does not depend on
+    /// where the sides have met. They are built one at a time, since all may not fit in memory.
+    pub(crate) fn paths<K: Ord>(
+        &self,
+        key: impl Fn(&R) -> K,
+    ) -> impl Iterator<Item = (N, Vec<Neighbour<R, N>>)> {
+        let mut successors = self.successors();
+        successors
+            .values_mut()
+            .for_each(|steps| steps.sort_unstable_by_key(|(relationship, _)| key(relationship)));
+        // Which successor the next path takes at each node, like the digits of a counter.
+        let mut next = self.has_path().then(Vec::<usize>::new);
+        std::iter::from_fn(move || {
+            let (mut choices, mut path, mut node, mut last_open) =
+                (next.take()?, Vec::new(), self.start.id(), None);
+            while let Some(steps) = successors.get(&node) {
+                choices.resize(choices.len().max(path.len() + 1), 0);
+                let choice = choices[path.len()];
+                if choice + 1 < steps.len() {
+                    last_open = Some(path.len());
+                }
+                node = steps[choice].1.id();
+                path.push(steps[choice].clone());
             }
-            first_half.reverse();
-            to.paths_to_root(middle.id()).map(move |rest| (start.clone(), [&first_half[..], &rest].concat()))
+            next = last_open.map(|place| {
+                choices.truncate(place + 1);
+                choices[place] += 1;
+                choices
+            });
+            Some((self.start.clone(), path))
         })
+    }
+
+    /// For each node of a shortest path but the last, the steps by which those go on.
+    fn successors(&self) -> HashMap<N::Id, Vec<Neighbour<R, N>>> {
+        let ([from, to], mut successors) = (&self.sides, HashMap::<_, Vec<_>>::default());
+        let mut open = Vec::from_iter(&self.meeting_nodes);
+        while let Some(far) = open.pop() {
+            for (relationship, near) in from.predecessors(far.id()) {
+                let steps = successors.entry(near.id()).or_default();
+                open.extend(steps.is_empty().then_some(near));
+                steps.push((relationship.clone(), far.clone()));
+            }
+        }
+        open.extend(&self.meeting_nodes);
+        while let Some(near) = open.pop() {
+            if let Entry::Vacant(entry) = successors.entry(near.id())
+                && near.id() != to.root
+            {
+                entry.insert(to.predecessors(near.id()).cloned().collect());
+                open.extend(to.predecessors(near.id()).map(|(_, far)| far));
+            }
+        }
+        successors
     }
 }
 
@@ -133,28 +179,8 @@ impl<R: Entity, N: Entity> Side<R, N> {
         Self { root: root.id(), visited, other_predecessors, frontier: vec![root], depth: 0 }
     }
 
-    fn paths_to_root(&self, from: N::Id) -> impl Iterator<Item = Vec<Neighbour<R, N>>> {
-        // Which predecessor the next path takes at each node, like the digits of a counter.
-        let mut next = Some(Vec::<usize>::new());
-        std::iter::from_fn(move || {
-            let (mut choices, mut path, mut node, mut last_open) = (next.take()?, Vec::new(), from, None);
-            while let Some((_, first)) = self.visited.get(&node) {
-                let others = self.other_predecessors.get(&node).map_or(&[][..], Vec::as_slice);
-                choices.resize(choices.len().max(path.len() + 1), 0);
-                let choice = choices[path.len()];
-                if choice < others.len() {
-                    last_open = Some(path.len());
-                }
-                let step = choice.checked_sub(1).map_or(first, |other| &others[other]);
-                node = step.1.id();
-                path.push(step.clone());
-            }
-            next = last_open.map(|place| {
-                choices.truncate(place + 1);
-                choices[place] += 1;
-                choices
-            });
-            Some(path)
-        })
+    fn predecessors(&self, node: N::Id) -> impl Iterator<Item = &Neighbour<R, N>> {
+        let first = self.visited.get(&node).map(|(_, first)| first);
+        first.into_iter().chain(self.other_predecessors.get(&node).into_iter().flatten())
     }
 }

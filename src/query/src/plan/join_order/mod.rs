@@ -9,6 +9,7 @@
 
 mod search;
 mod shortest;
+mod sorted;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -51,9 +52,13 @@ impl Planner<'_> {
                 plan.push(operator);
                 continue;
             };
-            let (order, first) = (pattern.order, plan.len());
+            let (order, page, first) = (pattern.order, pattern.page.clone(), plan.len());
             let mut solver = Solver::new(pattern, self.schema, self.estimate, plan);
             solver.sort_conditions();
+            if let Some(page) = page {
+                solver.run_sorted(page, self.projection.map(Statistics::Projection));
+                continue;
+            }
             let steps = self.projection.and_then(|projection| {
                 cheapest_order(&solver.pattern, Statistics::Projection(projection), needed)
             });
@@ -94,6 +99,9 @@ struct Solver<'a> {
 }
 
 impl<'a> Solver<'a> {
+    /// The highest [rank](Self::rank) of a node that an index finds.
+    const INDEX_RANK: usize = 2;
+
     fn new(pattern: Pattern, schema: &'a Schema, estimate: Estimate<'a>, plan: &'a mut Plan) -> Self {
         let nodes = pattern.nodes.iter().filter(|node| !node.is_bound).map(|node| node.slot);
         // Conditions on a bound relationship wait until its type is checked.
@@ -120,21 +128,9 @@ impl<'a> Solver<'a> {
     }
 
     /// Takes some steps, and chooses the others greedily.
-    fn run(mut self, steps: &[Step]) {
-        for node in 0..self.pattern.nodes.len() {
-            if self.pattern.nodes[node].is_bound {
-                self.check_bound_node(node);
-            }
-        }
-        self.check();
-        for step in steps {
-            match *step {
-                Step::Start(node) => self.start(node),
-                Step::Follow(edge) => self.follow(edge),
-                Step::Scan(edge) => self.scan_relationship(edge),
-            }
-            self.check();
-        }
+    fn run(&mut self, steps: &[Step]) {
+        self.check_bound_nodes();
+        steps.iter().for_each(|step| self.take(*step));
         loop {
             if let Some(edge) = self.next_relationship() {
                 self.follow(edge);
@@ -155,11 +151,34 @@ impl<'a> Solver<'a> {
                 self.bind_paths();
             }
         }
-        if !self.pattern.conditions.is_empty() {
-            self.plan.push(Operator::Filter(self.pattern.conditions));
+        self.check_whole_match();
+    }
+
+    fn check_bound_nodes(&mut self) {
+        for node in 0..self.pattern.nodes.len() {
+            if self.pattern.nodes[node].is_bound {
+                self.check_bound_node(node);
+            }
         }
-        self.plan.extend(self.pattern.subqueries.into_iter().flat_map(|subquery| subquery.plan));
-        self.plan.extend((!self.rechecks.is_empty()).then_some(Operator::Filter(self.rechecks)));
+        self.check();
+    }
+
+    fn take(&mut self, step: Step) {
+        match step {
+            Step::Start(node) => self.start(node),
+            Step::Follow(edge) => self.follow(edge),
+            Step::Scan(edge) => self.scan_relationship(edge),
+        }
+        self.check();
+    }
+
+    fn check_whole_match(&mut self) {
+        let filter = |conditions: &mut Vec<Expr>| {
+            (!conditions.is_empty()).then(|| Operator::Filter(std::mem::take(conditions)))
+        };
+        self.plan.extend(filter(&mut self.pattern.conditions));
+        self.plan.extend(self.pattern.subqueries.drain(..).flat_map(|subquery| subquery.plan));
+        self.plan.extend(filter(&mut self.rechecks));
     }
 
     /// Binds the paths whose parts are found, and checks the conditions on them.
@@ -373,7 +392,7 @@ impl<'a> Solver<'a> {
         let index = self.index(node).or_else(|| self.one_of(node).map(|found| found.index));
         match index {
             Some(Access::Unique(_)) => 1,
-            Some(_) => 2,
+            Some(_) => Self::INDEX_RANK,
             None if has_value && !node.labels.is_empty() => 3,
             None if !node.labels.is_empty() => 4,
             None if has_value => 5,
@@ -451,7 +470,7 @@ impl<'a> Solver<'a> {
         labels.sort_by_key(|label| self.count(Counted::Nodes(label)));
         let is_constant = one_of.is_none() && equal.iter().all(|(_, value)| value.slots().is_empty());
         self.plan.push(if is_constant {
-            Operator::ScanNodes { slot, labels, equal, access }
+            Operator::ScanNodes { slot, labels, equal, access, is_sorted: false }
         } else {
             Operator::SeekNodes { slot, labels, equal, one_of, access }
         });
@@ -553,6 +572,7 @@ impl<'a> Solver<'a> {
             is_reversed,
             is_scanned: false,
             is_reachability: false,
+            is_sorted: false,
             wanted: None,
             unread: Unread::default(),
         }

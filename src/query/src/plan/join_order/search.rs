@@ -22,6 +22,8 @@ const SCAN_COST: f64 = 0.3;
 const SEEK_COST: f64 = 8.0;
 const INTO_COST: f64 = 2.0;
 const INTERSECT_COST: f64 = 0.3;
+/// The factor by which sorting after each step slows a plan down.
+const PARTIAL_SORT_COST: f64 = 2.0;
 
 /// Nodes and relationships of a pattern: first a bit for each node, then one for each relationship.
 type Parts = u64;
@@ -43,11 +45,29 @@ pub(super) fn cheapest_order(
     statistics: Statistics<'_>,
     needed: SlotSet,
 ) -> Option<Vec<Step>> {
-    let count = pattern.nodes.len() + pattern.relationships.len();
-    if count > Parts::BITS as usize - 1 {
-        return None;
-    }
-    let model = CostModel::new(pattern, statistics, needed);
+    let model = CostModel::of(pattern, statistics, needed)?;
+    Some(cheapest(&model)?.steps.into_iter().map(|(step, ..)| step).collect())
+}
+
+/// The cheapest steps, if finding and sorting all matches with them costs less than the first `rows` matches with the `canonical` steps.
+pub(super) fn cheaper_than_canonical(
+    pattern: &Pattern,
+    statistics: Statistics<'_>,
+    canonical: &[Step],
+    rows: f64,
+) -> Option<Vec<Step>> {
+    let model = CostModel::of(pattern, statistics, SlotSet::ALL)?;
+    let (best, first) = (cheapest(&model)?, model.first());
+    let lazy =
+        canonical[first.steps.len()..].iter().fold(first, |partial, step| model.extend(&partial, *step));
+    let steps = Vec::from_iter(best.steps.iter().map(|(step, ..)| *step));
+    let is_cheaper =
+        best.cost + best.rows < (lazy.cost + lazy.rows) * PARTIAL_SORT_COST * (rows / lazy.rows).min(1.0);
+    (is_cheaper && steps != canonical).then_some(steps)
+}
+
+fn cheapest(model: &CostModel<'_>) -> Option<Partial> {
+    let count = model.pattern.nodes.len() + model.pattern.relationships.len();
     let first = model.first();
     let mut layers = vec![BTreeMap::<Parts, Partial>::new(); count + 1];
     layers[first.parts.count_ones() as usize].insert(first.parts, first);
@@ -56,7 +76,7 @@ pub(super) fn cheapest_order(
         layer.sort_by(|a, b| (a.cost + a.rows).total_cmp(&(b.cost + b.rows)));
         for partial in layer.into_iter().take(if count > WIDE_PARTS_MAX { 4 } else { BEAM }) {
             if partial.parts == model.all {
-                return Some(partial.steps.into_iter().map(|(step, ..)| step).collect());
+                return Some(partial);
             }
             for next in model.steps(partial.parts).map(|step| model.extend(&partial, step)) {
                 let layer = &mut layers[next.parts.count_ones() as usize];
@@ -108,6 +128,12 @@ struct RelationshipModel {
 }
 
 impl<'p> CostModel<'p> {
+    /// `None`: the pattern is too large.
+    fn of(pattern: &'p Pattern, statistics: Statistics<'_>, needed: SlotSet) -> Option<Self> {
+        let count = pattern.nodes.len() + pattern.relationships.len();
+        (count < Parts::BITS as usize).then(|| Self::new(pattern, statistics, needed))
+    }
+
     fn new(pattern: &'p Pattern, statistics: Statistics<'_>, needed: SlotSet) -> Self {
         let labels: Vec<_> =
             (0..pattern.nodes.len()).map(|node| likely_label(pattern, node, statistics)).collect();

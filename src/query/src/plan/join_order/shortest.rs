@@ -32,7 +32,7 @@ impl Solver<'_> {
             waits_for_path(&condition.slots()) && !self.is_enough_to_filter(condition, &expand)
         });
         let mut search = ShortestPath {
-            expand,
+            expand: Expand { is_sorted: self.pattern.reads_shortest_path, ..expand },
             length: length.unwrap_or(Length { min: 1, max: Some(1) }),
             kind,
             allows_cycles,

@@ -6,7 +6,10 @@
 use crate::{
     eval::{Aggregate, AggregateKind},
     graph::Direction,
-    plan::{Expand, Expr, Operator, Plan, Projected, Rollup, Slot, SlotSet, Traversal, paging::source_slot},
+    plan::{
+        Expand, Expr, Operator, Plan, Projected, Rollup, Slot, SlotSet, SortKey, Traversal,
+        paging::first_computed,
+    },
 };
 
 /// Steps up to which a depth-first search may come before a `LIMIT`. A deeper one could wander far from the nearest matches.
@@ -113,6 +116,7 @@ impl Analysis {
             },
             Operator::Optional { .. }
             | Operator::Ordered { .. }
+            | Operator::SortEach { .. }
             | Operator::Conditional { .. }
             | Operator::Union(_) => output,
             Operator::Rollup { kind: Rollup::Exists, .. } => Demand {
@@ -191,6 +195,23 @@ fn cutoff_slot(before: &[Operator], operator: &Operator) -> Option<Slot> {
     source_slot(keys.first()?, between).filter(|slot| first.outputs().contains(slot))
 }
 
+/// The slot that holds an ascending sort key before some operators. `None`: there is none, or they do not treat each value of it apart.
+fn source_slot(key: &SortKey, operators: &[Operator]) -> Option<Slot> {
+    let slot_of = |expr: &Expr| if let Expr::Slot(slot) = expr { Some(*slot) } else { None };
+    let last = slot_of(&key.value).filter(|_| !key.is_descending)?;
+    operators.iter().rev().try_fold(last, |slot, operator| match operator {
+        Operator::Project { keep, items, .. } if slot >= *keep => slot_of(items.get(slot - keep)?),
+        Operator::Extend(values) => {
+            values.iter().find(|value| value.0 == slot).map_or(Some(slot), |value| slot_of(&value.1))
+        }
+        Operator::Distinct(slots) => slots.contains(&slot).then_some(slot),
+        Operator::Projected(projected) => (!projected.outputs().contains(&slot)).then_some(slot),
+        Operator::Optional { slots, .. } => (!slots.contains(&slot)).then_some(slot),
+        Operator::Project { .. } | Operator::Filter(_) => Some(slot),
+        _ => (first_computed(operator)? != slot).then_some(slot),
+    })
+}
+
 /// The cheapest operator that meets a demand. `None`: none is needed.
 fn simplify(operator: Operator, demand: Demand) -> Option<Operator> {
     let is_dead = |slots: &[usize]| !slots.iter().any(|slot| demand.live.has(*slot));
@@ -213,7 +234,8 @@ fn simplify(operator: Operator, demand: Demand) -> Option<Operator> {
             }
         }
         Operator::ExpandMany { expand, length }
-            if expand.properties.is_empty()
+            if !expand.is_sorted
+                && expand.properties.is_empty()
                 && expand.each.is_empty()
                 && is_dead(&[expand.relationship])
                 && is_dead(expand.route.as_slice()) =>

@@ -1,6 +1,6 @@
 //! Moves the reading of properties behind a `LIMIT`, so that it is done only for the rows that remain.
 
-use crate::plan::{Expr, Operator, Plan, Projected, SlotSet};
+use crate::plan::{Expr, Operator, Plan, Projected, Slot, SlotSet};
 
 pub(super) fn fetch_late(plan: &mut Plan) {
     let (mut entities, mut place) = (SlotSet::default(), 0);
@@ -8,9 +8,9 @@ pub(super) fn fetch_late(plan: &mut Plan) {
         operator.plans_mut().into_iter().for_each(fetch_late);
         let is_entity = |item: &Expr| matches!(item, Expr::Slot(slot) if entities.has(*slot));
         match operator {
-            Operator::Projected(Projected::Shortest(..)) => {}
-            Operator::Projected(projected) => entities.extend(projected.outputs()),
-            Operator::ExpandMany { expand, .. } => entities.set(expand.to, true),
+            Operator::Projected(_) | Operator::ExpandMany { .. } | Operator::SortEach { .. } => {
+                entities.extend(found_entities(operator));
+            }
             Operator::Project { keep, items, .. } | Operator::Aggregate { keep, keys: items, .. } => {
                 let moved =
                     (*keep..).zip(items.iter()).filter(|(_, item)| is_entity(item)).map(|(slot, _)| slot);
@@ -36,6 +36,17 @@ pub(super) fn fetch_late(plan: &mut Plan) {
             _ => {}
         }
         place += 1;
+    }
+}
+
+/// The slots that an operator fills with single entities.
+fn found_entities(operator: &Operator) -> Vec<Slot> {
+    match operator {
+        Operator::Projected(Projected::Shortest(..)) => Vec::new(),
+        Operator::Projected(projected) => projected.outputs(),
+        Operator::ExpandMany { expand, .. } => vec![expand.to],
+        Operator::SortEach { plan, .. } => plan.iter().flat_map(found_entities).collect(),
+        _ => Vec::new(),
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn merge_patterns(plan: &mut Plan) {
 }
 
 /// The second clause's conditions may then see rows that the first would have dropped, so none of them may be able to fail.
-fn can_merge(first: &Pattern, second: &Pattern) -> bool {
+pub(in crate::plan) fn can_merge(first: &Pattern, second: &Pattern) -> bool {
     let entities = |pattern: &Pattern| {
         let single = pattern.relationships.iter().filter(|edge| edge.length.is_none()).map(|edge| edge.slot);
         pattern.nodes.iter().map(|node| node.slot).chain(single).collect::<BTreeSet<Slot>>()
@@ -33,6 +33,8 @@ fn can_merge(first: &Pattern, second: &Pattern) -> bool {
     };
     let both = [first, second];
     second.order == RowOrder::Any
+        // The canonical order of a pattern is the same on every source, and patterns are not merged on the store.
+        && both.iter().all(|pattern| pattern.page.is_none())
         && both.iter().map(|pattern| pattern.nodes.len() + pattern.relationships.len()).sum::<usize>() <= PARTS_MAX
         && both.iter().flat_map(|pattern| &pattern.relationships).all(|edge| edge.shortest.is_none())
         && first.subqueries.is_empty()
@@ -44,7 +46,7 @@ fn can_merge(first: &Pattern, second: &Pattern) -> bool {
         && second.conditions.iter().all(|condition| condition.is_boolean() && condition.cannot_fail(&is_entity))
 }
 
-fn merge(first: &mut Pattern, second: Pattern) {
+pub(in crate::plan) fn merge(first: &mut Pattern, second: Pattern) {
     let mut places = Vec::new();
     for node in second.nodes {
         let place = first.nodes.iter().position(|own| own.slot == node.slot);

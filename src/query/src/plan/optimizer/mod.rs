@@ -6,12 +6,13 @@ mod count_rows;
 mod demand;
 pub(super) mod fragment_text;
 mod late_fetch;
-mod merge_patterns;
+pub(super) mod merge_patterns;
 mod narrow;
 mod physical;
 mod pushdown;
 mod reachability;
 mod search_limit;
+mod sorted_scan;
 mod unread;
 
 use self::{access_path::AccessPaths, demand::Demand};
@@ -23,6 +24,7 @@ pub(crate) use self::{
     pushdown::push_down,
     reachability::find_reachability,
     search_limit::limit_search,
+    sorted_scan::use_sorted_scans,
     unread::find_unread,
 };
 use super::{Operator, Plan, SlotSet, join_order::Planner, live_slots};
@@ -62,6 +64,8 @@ pub(crate) fn plan_for_projection(
     Planner { schema, estimate: &estimate, projection: None }.solve(&mut writes, SlotSet::ALL);
     let mut paths = AccessPaths { projection, schema, wanted: Vec::new() };
     physical::choose_operators(&mut plan, &mut paths);
+    use_sorted_scans(&mut plan);
+    use_sorted_scans(&mut writes);
     late_fetch::fetch_late(&mut plan);
     let annotations = demand::apply_demand(&mut plan, Demand::rows_of(needed));
     plan.append(&mut writes);

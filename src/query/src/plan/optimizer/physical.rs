@@ -47,7 +47,8 @@ pub(super) fn choose_operators(plan: &mut Plan, paths: &mut AccessPaths<'_>) {
             Operator::ScanRelationships(mut expand) => {
                 let mut conditions = with_next_filter(take_equalities(&mut expand), &mut pending);
                 let (slot, tags) = (expand.relationship, std::mem::take(&mut expand.kinds));
-                let scan = Scan { kind: EntityKind::Relationship, slot, tags, only_counts: false };
+                let scan =
+                    Scan { kind: EntityKind::Relationship, slot, tags, only_counts: false, is_sorted: false };
                 let order = wanted_order(plan, slot, &pending);
                 plan.push(Operator::Projected(paths.choose(
                     scan,
@@ -104,8 +105,10 @@ fn scan_nodes(
     paths: &mut AccessPaths<'_>,
 ) {
     let mut conditions = with_next_filter(conditions, pending);
-    let (scan, order) =
-        (Scan { kind: EntityKind::Node, slot, tags, only_counts: false }, wanted_order(plan, slot, pending));
+    let (scan, order) = (
+        Scan { kind: EntityKind::Node, slot, tags, only_counts: false, is_sorted: false },
+        wanted_order(plan, slot, pending),
+    );
     plan.push(Operator::Projected(paths.choose(scan, &mut conditions, &[], &order)));
     filter(plan, conditions);
 }

@@ -16,7 +16,8 @@ use crate::{
 
 /// Changes the plan of a statement that only reads, where that helps.
 pub(crate) fn push_down(plan: &mut Plan, is_spread: impl FnOnce() -> bool) {
-    if let [Operator::ScanNodes { access: Access::All | Access::Label, .. }, _, ..] = plan[..]
+    if let [Operator::ScanNodes { access: Access::All | Access::Label, is_sorted: false, .. }, _, ..] =
+        plan[..]
         && is_spread()
         && let Some(pushed) = pushed(plan)
     {
@@ -192,8 +193,7 @@ fn sorted(plan: &[Operator], writer: &mut Writer) -> Option<Ending> {
     };
     // Later operators count on the keys' slots to be free.
     let clear = Operator::Project { keep: first, items: Vec::new(), names: None };
-    let rest =
-        [&[Operator::Sort { keys, limit: limit.clone(), is_best_effort: false }, clear], behind].concat();
+    let rest = [&[Operator::Sort { keys, limit: limit.clone() }, clear], behind].concat();
     Some(Ending { is_distinct: false, columns, tail, rest })
 }
 

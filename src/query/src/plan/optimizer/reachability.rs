@@ -28,7 +28,9 @@ fn mark(plan: &mut [Operator], outer: &[&[Operator]], is_test: bool) {
                     && ignores_paths(consumers(), columns[1..].iter().copied().collect(), &[], is_test);
                 mark(plan, &[], false);
             }
-            Operator::Ordered { plan, .. } | Operator::Optional { plan, .. } => {
+            Operator::Ordered { plan, .. }
+            | Operator::SortEach { plan, .. }
+            | Operator::Optional { plan, .. } => {
                 mark(plan, &[&[&*later], outer].concat(), is_test);
             }
             // Its last operator is a `LIMIT 1`.
@@ -67,6 +69,7 @@ fn ignores_paths<'a>(
             _ if reads_paths => return false,
             Operator::Filter(_)
             | Operator::Extend(_)
+            | Operator::Sort { limit: None, .. }
             | Operator::NumericId { .. }
             | Operator::Expand(_)
             | Operator::ExpandMany { .. }
