@@ -176,8 +176,8 @@ fn old_value(name: &str, position: Position) -> Notification {
         code: "Kotoba.ClientNotification.Statement.SetReadsOldValue".into(),
         title: "This SET reads a property that it has assigned.".into(),
         description: format!(
-            "The assignments of one SET read before any of them writes, so this is the old value of {}. Use a second SET clause for \
-             the new one.",
+            "Consecutive assignments to one variable read before any of them writes, so this is the old value of {}. Use a second \
+             SET clause for the new one.",
             excerpt(name)
         )
         .into(),
@@ -197,18 +197,5 @@ fn cartesian_product(position: Position) -> Notification {
         severity: Severity::Information,
         category: "PERFORMANCE".into(),
         position: Some(position),
-    }
-}
-
-pub(crate) fn unordered_limit() -> Notification {
-    Notification {
-        code: "Kotoba.ClientNotification.Statement.UnorderedLimit".into(),
-        title: "This LIMIT has returned arbitrary rows.".into(),
-        description: "They need not be the rows that a later SKIP leaves out. To page through the matches, add ORDER BY, or begin with \
-                      SKIP 0."
-            .into(),
-        severity: Severity::Information,
-        category: "GENERIC".into(),
-        position: None,
     }
 }

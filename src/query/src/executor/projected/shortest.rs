@@ -89,9 +89,10 @@ fn search(
     max_length: Option<u64>,
     step: Step<'_>,
 ) -> Result<Option<Vec<Neighbour<DenseId, DenseId>>>, Error> {
-    let mut search = BidirectionalSearch::new(from, to, Shortest::One);
+    let kind = if sides[0].0.is_sorted { Shortest::All } else { Shortest::One };
+    let mut search = BidirectionalSearch::new(from, to, kind);
     let mut memory = step.run.meter.reserve(0, NAME)?;
-    while search.is_open(max_length) {
+    'search: while search.is_open(max_length) {
         let end = BidirectionalSearch::cheaper_end([&search]);
         let ((expand, hops), frontier) = (&sides[end as usize], search.next_level(end));
         step.run.reads.hops(expand, &frontier, Far::Any, step);
@@ -101,12 +102,13 @@ fn search(
             step.run.count_hits(step.place, degree);
             for link in hops.links(near, step.run.projection()) {
                 kept += usize::from(search.visit(end, &near, (&link.relationship, &link.node)));
-                if search.has_path() {
-                    return Ok(search.paths().next().map(|(_, steps)| steps));
+                if search.has_enough() {
+                    break 'search;
                 }
             }
             memory.grow(kept * STEP_BYTES)?;
         }
     }
-    Ok(None)
+    let relationships = &step.run.projection().relationships;
+    Ok(search.paths(|id| relationships.identity(*id)).next().map(|(_, steps)| steps))
 }
