@@ -1,9 +1,12 @@
 //! Random statements on random graphs, compared with a brute-force evaluator: rows, their order, errors and the final graph.
 
 mod ast;
+#[cfg(feature = "node")]
+mod feed;
 mod generator;
 mod model;
 mod outcome;
+mod pages;
 #[cfg(feature = "node")]
 mod transactions;
 

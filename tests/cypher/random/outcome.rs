@@ -109,7 +109,7 @@ pub(super) fn engine_row(row: &[Value]) -> String {
     list(row.iter().map(engine_value))
 }
 
-async fn execute(graph: &mut impl Graph, text: &str) -> Result<Vec<String>, Error> {
+pub(super) async fn execute(graph: &mut impl Graph, text: &str) -> Result<Vec<String>, Error> {
     let mut cursor = Statement::parse(text)?.run(graph, parameters(), Context::default()).await?;
     let mut rows = Vec::new();
     while !cursor.is_complete() {
@@ -119,7 +119,7 @@ async fn execute(graph: &mut impl Graph, text: &str) -> Result<Vec<String>, Erro
     Ok(rows)
 }
 
-fn sorted(items: impl IntoIterator<Item = String>) -> Vec<String> {
+pub(super) fn sorted(items: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut items = Vec::from_iter(items);
     items.sort();
     items

@@ -1,9 +1,11 @@
-//! Transactions of several random statements on real nodes, with a projection and without, compared with the evaluator.
+//! Transactions of several random statements on real nodes, with a projection and without, compared with the evaluator, and
+//! with the change feed.
 
 use kotoba_db_cluster::{Parameters, ResourceLimits};
 
 use super::{
     Case,
+    feed::Mirror,
     model::{Model, Row},
     outcome::{Expected, engine_row, parameters},
     setting,
@@ -41,8 +43,9 @@ async fn compare(cluster: &Cluster) -> f64 {
         (setting("CYPHER_SEED", 0)..).filter_map(|seed| Some((seed, transaction(seed)?))).take(count)
     {
         cluster.emptied().await.query(Case::INDEX).await;
-        let mut script = case.setup.to_string();
+        let (mut script, mut mirror) = (case.setup.to_string(), Mirror::of(cluster).await);
         cluster.next_node().query(&script, parameters()).await.unwrap();
+        mirror.catch_up(cluster, &format!("CYPHER_SEED={seed}\n{script}")).await;
         let mut open = cluster.next_node().begin().await.unwrap();
         for (text, expected) in &steps {
             script = format!("{script};\n{text}");
@@ -57,6 +60,7 @@ async fn compare(cluster: &Cluster) -> f64 {
         let plan = open.run("EXPLAIN MATCH (n) RETURN n", Parameters::new()).await.unwrap().summary.plan;
         projected += u32::from(format!("{plan:?}").contains("in the projection"));
         open.commit().await.unwrap();
+        mirror.catch_up(cluster, &format!("CYPHER_SEED={seed}\n{script}")).await;
         assert_eq!(
             steps[STATEMENTS - 1].1.graph_difference(cluster).await,
             None,

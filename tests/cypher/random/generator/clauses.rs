@@ -41,6 +41,15 @@ impl Generator<'_> {
         query
     }
 
+    /// A query that only reads, and whose result has neither `SKIP` nor `LIMIT`.
+    pub(in super::super) fn pageable(&mut self) -> Query {
+        let mut clauses = self.query(&Scope::default(), Access::Read, DEPTH).0.branches.swap_remove(0);
+        if let Some(Clause::Return(projection)) = clauses.last_mut() {
+            (projection.skip, projection.limit) = (None, None);
+        }
+        Query::single(clauses)
+    }
+
     /// A query and its columns.
     pub(super) fn query(
         &mut self,

@@ -27,11 +27,13 @@ impl Generator<'_> {
     pub(super) fn hazard(&mut self) -> Query {
         let scope = &mut Scope::default();
         let mut clauses = self.ordered_input(scope);
-        match self.below(5) {
+        match self.below(7) {
             0 => clauses.push(self.swapped_aliases(scope)),
             1 => clauses.extend(self.null_rebound(scope)),
             2 => clauses.push(self.merge_feedback(scope)),
             3 => clauses.push(self.writing_union(scope)),
+            4 => clauses.extend(self.aliased_assignments(scope)),
+            5 => clauses.extend(self.changed_creation(scope)),
             _ => clauses.push(self.detour(scope)),
         }
         clauses.push(Clause::Return(keep(&scope.vars)));
@@ -102,6 +104,42 @@ impl Generator<'_> {
     fn change_of_key(&mut self, scope: &Scope) -> (Var, Assignment) {
         let value = binary(self.pick(&["+", "-"]), number(1), key(self.any_node(scope)));
         (self.any_node(scope), Assignment::Property("k", value))
+    }
+
+    /// One `SET` through variables that may hold the same node.
+    fn aliased_assignments(&mut self, scope: &mut Scope) -> [Clause; 2] {
+        let (mut projection, node) = (keep(&scope.vars), self.any_node(scope));
+        projection.items.push((self.declare(Node, scope), Expr::Var(node)));
+        [Clause::With(projection), Clause::Set(self.repeat([2, 4], 40, |this| this.change_of_key(scope)))]
+    }
+
+    /// A new node and relationship that the same statement changes. Their first state must leave no trace.
+    fn changed_creation(&mut self, scope: &mut Scope) -> Vec<Clause> {
+        let start = bare(self.any_node(scope));
+        let [relationship, node] = [(Relationship, TYPES), (Node, LABELS)].map(|(ty, names)| Element {
+            labels: vec![self.pick(&names)],
+            properties: vec![("k", number(self.below(2))), ("w", number(7))],
+            ..bare(self.declare(ty, scope))
+        });
+        let created = [node.var, relationship.var];
+        let part =
+            Part::new(start, vec![Hop { relationship, direction: Direction::Out, length: None, node }]);
+        let creation = match self.chance(40) {
+            true => Clause::Merge { part, on_create: Vec::new(), on_match: Vec::new() },
+            false => Clause::Create(vec![part]),
+        };
+        let changes = self.repeat([1, 3], 50, |this| {
+            let entity = this.pick(&created);
+            match this.below(4) {
+                0 => Clause::RemoveProperty(entity, "w"),
+                1 => Clause::Set(vec![(created[0], Assignment::Label(this.pick(&LABELS)))]),
+                _ => Clause::Set(vec![(
+                    entity,
+                    Assignment::Property("k", binary("+", key(entity), number(1))),
+                )]),
+            }
+        });
+        [vec![creation], changes].concat()
     }
 
     /// Branches that read what other branches and earlier rows write.
