@@ -227,7 +227,7 @@ fn simplify(operator: Operator, demand: Demand) -> Option<Operator> {
             }
             Operator::Projected(projected)
         }
-        Operator::Ordered { mut plan, order } => {
+        Operator::Ordered { mut plan, order } if plan.len() == 1 => {
             match plan.pop().and_then(|inner| simplify(inner, demand))? {
                 projected @ Operator::Projected(_) => projected,
                 inner => Operator::Ordered { plan: vec![inner], order },
@@ -265,22 +265,34 @@ impl Expand {
     }
 }
 
-/// Whether all results of one input row come before those of the next.
+/// Whether it finds matches in their canonical order. Each copy of an input row is followed by all of those, which a weight cannot express.
+fn is_sorted(operator: &Operator) -> bool {
+    match operator {
+        Operator::Projected(Projected::Scan(scan)) => scan.is_sorted,
+        Operator::ScanNodes { is_sorted, .. } => *is_sorted,
+        Operator::ExpandMany { expand, .. } => expand.is_sorted,
+        Operator::Ordered { plan, .. } => plan.iter().any(is_sorted),
+        _ => false,
+    }
+}
+
+/// Whether all results of one input row come before those of the next, also if it runs once for a row with a weight.
 fn keeps_order(operator: &Operator) -> bool {
-    matches!(
-        operator,
-        Operator::Projected(_)
-            | Operator::Filter(_)
-            | Operator::Extend(_)
-            | Operator::BindPath(_)
-            | Operator::FindNodes { .. }
-            | Operator::SeekNodes { .. }
-            | Operator::FindEndpoint { .. }
-            | Operator::NumericId { .. }
-            | Operator::SeekNumericIds { .. }
-            | Operator::Rollup { .. }
-            | Operator::Conditional { .. }
-            | Operator::Reduce { .. }
-            | Operator::Ordered { .. }
-    )
+    !is_sorted(operator)
+        && matches!(
+            operator,
+            Operator::Projected(_)
+                | Operator::Filter(_)
+                | Operator::Extend(_)
+                | Operator::BindPath(_)
+                | Operator::FindNodes { .. }
+                | Operator::SeekNodes { .. }
+                | Operator::FindEndpoint { .. }
+                | Operator::NumericId { .. }
+                | Operator::SeekNumericIds { .. }
+                | Operator::Rollup { .. }
+                | Operator::Conditional { .. }
+                | Operator::Reduce { .. }
+                | Operator::Ordered { .. }
+        )
 }
