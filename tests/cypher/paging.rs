@@ -83,6 +83,7 @@ fn of_ties_subqueries_and_lists() {
             "UNWIND [2, 1] AS k MATCH (t:Ticket {open: true}) WHERE t.k > k RETURN k, t.k",
             "MATCH (:Urgent) OPTIONAL MATCH (t:Urgent) RETURN t.k",
             "MATCH (a {k: 1}), (:Urgent) OPTIONAL MATCH (a)-[*..2]-(t) RETURN t.k",
+            "MATCH p = shortestPath((a:Urgent)-[*0..]-()) UNWIND [a.k, length(p)] AS k RETURN k ORDER BY k IS NULL",
             "MATCH (a) WITH a LIMIT 9 MATCH (a)--(b) RETURN b.k",
             "MATCH (a)--() WITH a ORDER BY a.open LIMIT 9 MATCH (a)--(b) RETURN b.k",
             "MATCH (a) CALL (a) { MATCH (a)--(b) RETURN b LIMIT 2 } RETURN a.k, b.k",

@@ -207,6 +207,8 @@ impl Pager {
             }
             (Operator::Match(pattern), _) => {
                 pattern.order = RowOrder::Any;
+                // A path becomes a sort key even if only its length is read.
+                pattern.reads_shortest_path = true;
                 new_slots(pattern)
             }
             (Operator::Call { columns, order, .. }, _) => {
