@@ -82,6 +82,35 @@ fn on_the_store() {
     with_limits(3, &limits, async |cluster| assert_eq!(compare(cluster).await, 0.0));
 }
 
+/// Only committed states exist: what a transaction creates and then changes is one version, in the feed and in the history.
+#[test]
+fn leave_one_version_of_each_entity() {
+    with_limits(1, &ResourceLimits::default(), async |cluster| {
+        let cases = (setting("CYPHER_SEED", 0)..).filter_map(|seed| Some((seed, transaction(seed)?)));
+        for (seed, (case, steps)) in cases.take(setting("CYPHER_TRANSACTIONS", 20)) {
+            let start = cluster.emptied().await.timestamp().await;
+            let setup = case.setup.to_string();
+            let script = Vec::from_iter(steps.iter().map(|(text, _)| text.as_str()));
+            for statements in [&[setup.as_str()][..], &script] {
+                let mut open = cluster.next_node().begin().await.unwrap();
+                for text in statements {
+                    open.run(text, parameters()).await.expect(text);
+                }
+                open.commit().await.unwrap();
+            }
+            let changes = format!("CALL db.changes({start}) YIELD elementId");
+            let history = "WITH DISTINCT elementId CALL db.history(elementId) YIELD commit, operation";
+            for versions in [format!("{changes}, commit, operation"), format!("{changes} {history}")] {
+                let repeated = format!(
+                    "{versions} WITH elementId, commit, collect(operation) AS operations WHERE size(operations) > 1 RETURN operations"
+                );
+                let found = cluster.query(&repeated).await;
+                assert!(found.is_empty(), "CYPHER_SEED={seed}\n{setup};\n{}\n{found:?}", script.join(";\n"));
+            }
+        }
+    });
+}
+
 /// Updating the fork outlasts the time that a statement may spend in its caller's task.
 #[test]
 fn a_statement_that_moves_to_another_thread_keeps_the_fork() {
