@@ -43,6 +43,8 @@ def cluster(program, count, offset=0, backup=None, lose_last=False):
                 subprocess.run([program, "restore", backup, *flags], check=True, capture_output=True)
             flags += ["--peers=" + ",".join(nodes.addresses)] if count > 1 else []
             flags += [] if program == FIRST else ["--bolt-address=off"]
+            # No older format holds the data of feature level 11.
+            flags += ["--max-feature-level=10"] if program == TODAY and not offset else []
             flags += ["--rebuild-after=2s"] if lose_last else []
             last = nodes.spawn([program, "--partitions=4", *flags], f"n{node}", stdout=subprocess.DEVNULL)
         until("the cluster serves", lambda: nodes.status().get("serving"))

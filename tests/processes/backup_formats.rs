@@ -1,5 +1,5 @@
-//! What the `backup` of each release gets, requested as that release does. The expected formats are frozen: a new feature level
-//! fails these tests until nodes can write it in the older ones. `tests/operations/released_backups.py` runs the real programs.
+//! What the `backup` of each release gets, requested as that release does. From feature level 11 on
+//! only the current formats hold the data. `tests/operations/released_backups.py` runs the real programs.
 
 use std::io::Cursor;
 
@@ -14,7 +14,7 @@ use kotoba_db_cluster_proto::v1::{
 };
 use tonic::{Request, transport::Channel};
 
-use crate::harness::{Cluster, channel};
+use crate::harness::{Cluster, WAIT_TIMEOUT, channel, eventually};
 
 /// A snapshot's version and feature level.
 type Format = (u8, u32);
@@ -53,8 +53,13 @@ async fn as_release_0_1(cluster: &Cluster) -> Result<Format, String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_gets_a_format_that_it_reads_or_the_version_that_it_needs() {
-    let cluster = Cluster::start(1).await;
-    cluster.until_raised().await;
+    let mut cluster = Cluster::prepare(3, 1);
+    (0..3).for_each(|node| cluster.launch_with_settings(node, "max_feature_level = 10"));
+    cluster.until_serving().await;
+    let is_raised = async || {
+        cluster.levels().await.and_then(|levels| (levels == [10]).then_some(()).ok_or(format!("{levels:?}")))
+    };
+    eventually("feature level 10", WAIT_TIMEOUT, is_raised).await;
     let connect = |node: usize| channel(&cluster.nodes[node].address);
     for (statement, obstacle) in [
         ("CREATE ({x: 1})", None),

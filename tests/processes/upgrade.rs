@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// The cluster's feature level, as every running node tells it, and those of its partitions.
-    async fn levels(&self) -> Result<Vec<u32>, String> {
+    pub(crate) async fn levels(&self) -> Result<Vec<u32>, String> {
         let mut levels = Vec::new();
         for node in self.running() {
             let status = self.status_of(node).await?;
@@ -111,15 +111,14 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     }
 
     let text = |path: &Path| path.to_str().expect("a path of ours").to_owned();
-    // A backup with a timestamp has format 3 at least, and is restored at the highest level.
-    for (level, formats) in [("9", [3, HIGHEST_LEVEL.into()]), ("10", [4, HIGHEST_LEVEL.into()])] {
-        let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(&format!("{name}-{level}")));
-        cluster.command(&["backup", &text(&backup), "--feature-level", level]).await.success();
-        let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
-        run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();
-        let files = [backup.join("backup.json"), restored.join("identity.json")];
-        assert_eq!(files.map(|file| format_of(&file)), formats.map(Some));
-    }
+    let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(name));
+    let refusal = cluster.command(&["backup", &text(&backup), "--feature-level=10"]).await;
+    assert!(refusal.code != 0 && refusal.stderr.contains("feature level 11"), "{refusal:?}");
+    cluster.command(&["backup", &text(&backup)]).await.success();
+    let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
+    run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();
+    let files = [backup.join("backup.json"), restored.join("identity.json")];
+    assert_eq!(files.map(|file| format_of(&file)), [5, HIGHEST_LEVEL.into()].map(Some));
 
     // Who comes now must be able to do the level.
     let late = cluster.add_node("late");

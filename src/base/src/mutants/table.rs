@@ -935,7 +935,7 @@ mutants! {
         "a user of another database";
     M459 Databases Safety "every user sees the running statements of all databases",
         "an open transaction in another database";
-    M460 Databases Safety "a released backup client gets the rows of another database",
+    M460 Databases Safety "a backup of the default database gets the rows of another",
         "a backup at feature level 9";
     M461 Node Safety "a named graph does not hold its snapshot",
         "a retention that is shorter than the graph's life";

@@ -114,8 +114,8 @@ async fn find_leak(
             }
         }
     }
-    if backup(cluster, &admin, FeatureLevel::CHANGE_ROWS).await?.contains(SECRET) {
-        return Ok(Some("a released client's backup has another database".into()));
+    if backup(cluster, &admin).await?.contains(SECRET) {
+        return Ok(Some("the default database's backup has another database".into()));
     }
     cluster.note("database-roles-verified", "");
     Ok(None)
@@ -143,14 +143,14 @@ impl Probe {
                 }
                 format!("{changes:?}")
             }
-            Self::Backup => backup(cluster, &client, FeatureLevel::CURRENT).await?,
+            Self::Backup => backup(cluster, &client).await?,
         })
     }
 }
 
 /// The bytes of partition 0, from every node that has it.
-async fn backup(cluster: &Cluster, client: &Client, level: FeatureLevel) -> Result<String, ClusterError> {
-    let mut bytes = Vec::new();
+async fn backup(cluster: &Cluster, client: &Client) -> Result<String, ClusterError> {
+    let (level, mut bytes) = (FeatureLevel::CURRENT, Vec::new());
     for node in cluster.nodes() {
         let mut parts = match client.backup_partition(&node.address.to_string(), PartitionId(0), level).await
         {
