@@ -92,7 +92,7 @@ impl Applying<'_> {
         self.overlay.reserve(new.len() * ROWS_PER_ENTRY);
         let (when, created) = (self.when(self.clock), new.len() as u32);
         for (cid, block, edge) in new {
-            let creation = Creation { when, id: self.assign_id()? };
+            let creation = Creation { when, id: self.assign_id() };
             if let Some(edge) = &edge {
                 let first = (cid, Bytes::copy_from_slice(block));
                 Stored::begin_edge(

@@ -81,6 +81,8 @@ pub struct GraphMachine {
     seal: Seal,
     /// See [`txn`](kotoba_txn).
     clock: Timestamp,
+    /// A copy of the row with the next [numeric id](crate::numeric_id), which spares each creation a lookup.
+    next_id: Option<u64>,
     /// How many rows are locked. Mostly none, and then no write has to look for a lock.
     locked: u64,
     /// The key at which each transaction's next page of intents begins. It only spares a scan the tombstones of earlier pages.
@@ -167,6 +169,7 @@ impl GraphMachine {
             horizon: Horizon::of(store, group)?,
             seal: Seal::of(store, group)?,
             clock,
+            next_id: super::numeric_id::next_of(store, group)?,
             locked,
             resolved: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -297,6 +300,7 @@ impl GraphMachine {
             horizon: &mut self.horizon,
             seal: self.seal,
             clock: self.clock,
+            next_id: self.next_id,
             locked: &mut self.locked,
             resolved: &mut self.resolved,
             held: &mut self.held,
@@ -321,7 +325,7 @@ impl GraphMachine {
         }
         self.sessions.save(&mut applying.overlay);
         let (level, clock, mut sums) = (applying.level, applying.clock, applying.sums);
-        let (activation, seal) = (applying.activation, applying.seal);
+        let (activation, seal, next_id) = (applying.activation, applying.seal, applying.next_id);
         let (mut batch, plain) = applying.overlay.finish();
         sums.add(plain);
         let sums = Sums {
@@ -340,7 +344,7 @@ impl GraphMachine {
         stored.write(self.group, &mut batch);
         store.commit(batch)?;
         (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);
-        (self.activation, self.seal) = (activation, seal);
+        (self.activation, self.seal, self.next_id) = (activation, seal, next_id);
         self.sessions.trim();
         Ok(())
     }
@@ -370,6 +374,7 @@ pub(super) struct Applying<'s> {
     pub(super) seal: Seal,
     pub(super) defined: &'s mut Defined,
     pub(super) clock: Timestamp,
+    pub(super) next_id: Option<u64>,
     pub(super) locked: &'s mut u64,
     pub(super) resolved: &'s mut BTreeMap<Attempt, Vec<u8>>,
     pub(super) held: &'s mut BTreeMap<Vec<u8>, Bytes>,

@@ -29,7 +29,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     Block, Cid, EdgeBlock, Kind, Marks, NodeBlock, Properties,
     cursor::Cursor,
+    digest::row_sum,
     machine::Applying,
+    overlay::Before,
     rows::{self, EDGE, KEY_PREFIX, NEXT_ID, NODE, NUMERIC_ID, OUT},
     stored::Stored,
 };
@@ -74,25 +76,28 @@ pub(crate) fn parse_next(row: &[u8]) -> Result<u64, StoreError> {
     row.try_into().map(u64::from_le_bytes).map_err(|_| StoreError::Damaged("the next numeric id"))
 }
 
+pub(crate) fn next_of(view: &dyn ReadView, group: GroupId) -> Result<Option<u64>, StoreError> {
+    view.get(&next_key(group))?.map(|row| parse_next(&row)).transpose()
+}
+
 impl Applying<'_> {
     /// Takes the partition's next id, from feature level 11.
-    pub(crate) fn assign_id(&mut self) -> Result<Option<i64>, StoreError> {
+    pub(crate) fn assign_id(&mut self) -> Option<i64> {
         if self.level < FeatureLevel::ASSIGNED_IDS {
-            return Ok(None);
+            return None;
         }
-        let serial = self.next_id()?;
-        self.overlay.replace(&next_key(self.group), &serial.saturating_add(1).to_le_bytes())?;
-        Ok(assigned(self.group, serial))
+        let serial = self.next_id.unwrap_or(0);
+        self.raise_next_id(serial.saturating_add(1));
+        assigned(self.group, serial)
     }
 
-    /// Keeps the partition from assigning the ids that a copy's source has used.
-    pub(crate) fn raise_next_id(&mut self, serial: u64) -> Result<(), StoreError> {
-        let serial = self.next_id()?.max(serial);
-        self.overlay.replace(&next_key(self.group), &serial.to_le_bytes())
-    }
-
-    fn next_id(&mut self) -> Result<u64, StoreError> {
-        self.overlay.get(&next_key(self.group))?.map_or(Ok(0), |row| parse_next(&row))
+    /// Keeps the partition from assigning the serial numbers below this one.
+    pub(crate) fn raise_next_id(&mut self, serial: u64) {
+        let (key, serial) = (next_key(self.group), self.next_id.unwrap_or(0).max(serial));
+        let before = self.next_id.replace(serial);
+        let before =
+            before.map_or(Before::Absent, |before| Before::Sum(row_sum(&key, &before.to_le_bytes())));
+        self.overlay.put(&key, &[&serial.to_le_bytes()], before);
     }
 }
 

@@ -1,6 +1,6 @@
 //! What single operations do to the rows of a partition.
 //!
-//! Identity rules (`docs/graph-format.md`): the CID of the first block names an entity for ever; an update
+//! Identity rules (`docs/internals/graph-format.md`): the CID of the first block names an entity for ever; an update
 //! appends a version; deletion is a version too; creating the same content again returns the living entity
 //! unchanged, or gives a deleted one its next life.
 
@@ -180,7 +180,7 @@ impl Applying<'_> {
                 Ok(Ok(Done { guarded: Some((Bytes::copy_from_slice(block), None)), ..created }))
             }
             None => {
-                let (when, id) = (self.when(self.clock), self.assign_id()?);
+                let (when, id) = (self.when(self.clock), self.assign_id());
                 Stored::write_node(
                     self.group,
                     cid,
@@ -246,7 +246,7 @@ impl Applying<'_> {
                 Ok(Ok(Done { guarded: Some((block, Some(place))), ..Done::new(cid, cid, Change::Created) }))
             }
             None => {
-                let (when, id) = (self.when(self.clock), self.assign_id()?);
+                let (when, id) = (self.when(self.clock), self.assign_id());
                 Stored::begin_edge(
                     self.group,
                     (cid, block),

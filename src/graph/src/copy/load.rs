@@ -123,7 +123,7 @@ impl Applying<'_> {
             Record::User(user, name) => {
                 self.overlay.replace(&rows::key(self.group, rows::USER, &[&user]), name.as_bytes())?;
             }
-            Record::NextId(serial) => self.raise_next_id(serial)?,
+            Record::NextId(serial) => self.raise_next_id(serial),
             Record::Session(copy) => {
                 return Ok(sessions.merge(&mut self.overlay, &copy, self.index)?.then_some(0));
             }

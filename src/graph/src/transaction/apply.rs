@@ -76,9 +76,9 @@ impl Applying<'_> {
     }
 
     /// Assigns an id if a single write creates the entity. Its key may have come from another database, so an id in that does not count.
-    fn id_for(&mut self, write: &Write) -> Result<Option<i64>, StoreError> {
+    fn id_for(&mut self, write: &Write) -> Option<i64> {
         let is_new = || matches!(Block::outline(&write.block), Ok(Block::Node(_) | Block::Edge(_)));
-        if self.author.is_batch && is_new() { self.assign_id() } else { Ok(None) }
+        if self.author.is_batch && is_new() { self.assign_id() } else { None }
     }
 
     fn write_version(
@@ -242,12 +242,12 @@ impl txn::Rows for Applying<'_> {
 
     fn write(&mut self, write: Write, at: Timestamp) -> Result<(), StoreError> {
         let stamp = self.write_stamp(&write.block, false);
-        let id = self.id_for(&write)?;
+        let id = self.id_for(&write);
         self.write_version(write, at, stamp, id)
     }
 
     fn lock(&mut self, write: Write, holder: Holder) -> Result<(), StoreError> {
-        let (size, id, Write { place, block, then }) = (write.size(), self.id_for(&write)?, write);
+        let (size, id, Write { place, block, then }) = (write.size(), self.id_for(&write), write);
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         let clock = self.clock.0.to_le_bytes();
         let clock: &[u8] = if self.activation.is_some() { &clock } else { &[] };
