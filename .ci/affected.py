@@ -24,7 +24,7 @@ READERS = {
     "docs/engine/host.md": f"{FACADE}-service",
     "docs/errors/": f"{FACADE}-rpc",
     "docs/reference/functions.md": f"{FACADE}-query",
-    "docs/histories.md": "kotoba-sim",
+    "docs/engine/histories.md": "kotoba-sim",
     "docs/reference/procedures.md": f"{FACADE}-query",
     "examples/kv/": "kotoba-sim",
     "tests/golden/wal/": f"{FACADE}-storage",

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the simulator on an instrumented copy of the consensus, log, host, transaction and history code (docs/kill-table.md).
+"""Measures the simulator on an instrumented copy of the consensus, log, host, transaction and history code (docs/internals/kill-table.md).
 
   guards        lists the conditions of which the seeds reach only one side, and fails for those without a reason
   sample SEED   lists 60 mechanical mutants, to be judged before any hunt

@@ -118,7 +118,7 @@ async fn without_a_majority_nothing_is_replaced() {
 
 /// Changes the value of one row of a partition, on the disk of a node that does not run: the row's key, hex.
 fn alter_a_row(directory: &Path, partition: u32) -> String {
-    /// The table of nodes (docs/graph-format.md).
+    /// The table of nodes (docs/internals/graph-format.md).
     const NODES: u8 = 0x18;
     let store = TablesStore::open(directory, &TablesOptions::default()).expect("a store of ours");
     let mut prefix = (partition + 1).to_be_bytes().to_vec();

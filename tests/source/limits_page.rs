@@ -1,10 +1,10 @@
-//! `docs/limits.md` lists every limit of the engine with its value, and nothing else.
+//! `docs/reference/limits.md` lists every limit of the engine with its value, and nothing else.
 
 use std::collections::BTreeMap;
 
 const SOURCES: [&str; 2] =
     [include_str!("../../src/base/src/limits.rs"), include_str!("../../src/consensus/src/placement/mod.rs")];
-const PAGE: &str = include_str!("../../docs/limits.md");
+const PAGE: &str = include_str!("../../docs/reference/limits.md");
 
 /// The value of a constant as the sources write it: a number, a shifted number, or seconds.
 fn value(expression: &str) -> String {

@@ -221,7 +221,7 @@ fn flip(choices: &mut Choices<'_>, bytes: &mut [u8]) {
     }
 }
 
-/// The stream of these rows as `docs/graph-format.md` draws it.
+/// The stream of these rows as `docs/internals/graph-format.md` draws it.
 fn stream_of(version: u8, rows: &[Row], position: Position) -> Vec<u8> {
     let mut body = Vec::new();
     let mut digest = 0_u128;

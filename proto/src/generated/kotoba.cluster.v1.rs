@@ -150,7 +150,7 @@ pub struct Marks {
     /// Of a node.
     #[prost(string, repeated, tag = "1")]
     pub labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Properties that stand for a date, a duration and so on: docs/graph-format.md.
+    /// Properties that stand for a date, a duration and so on: docs/internals/graph-format.md.
     #[prost(map = "string, string", tag = "2")]
     pub types: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -754,7 +754,7 @@ pub struct LookRequest {
 pub struct PartitionLook {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
-    /// Encoded like what transactions write to the log: docs/graph-format.md.
+    /// Encoded like what transactions write to the log: docs/internals/graph-format.md.
     #[prost(bytes = "bytes", tag = "2")]
     pub look: ::prost::bytes::Bytes,
 }
@@ -909,7 +909,7 @@ pub struct BackupPartitionRequest {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
 }
-/// The parts together are a snapshot: docs/graph-format.md.
+/// The parts together are a snapshot: docs/internals/graph-format.md.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1800,7 +1800,7 @@ pub struct BeginLoadResponse {
 pub struct WriteLoadRequest {
     #[prost(uint32, tag = "1")]
     pub layout: u32,
-    /// See docs/copies.md.
+    /// See docs/guide/copies.md.
     #[prost(bytes = "bytes", tag = "2")]
     pub records: ::prost::bytes::Bytes,
 }

@@ -98,7 +98,7 @@ pub(super) trait Simulated: Sync {
 pub(super) struct Reading {
     pub(super) outcome: Outcome,
     pub(super) lines: Vec<Line>,
-    /// What clients asked and were told, as `docs/histories.md` describes.
+    /// What clients asked and were told, as `docs/engine/histories.md` describes.
     pub(super) history: Vec<u8>,
 }
 

@@ -74,7 +74,7 @@ pub(super) struct TableArguments {
     #[arg(long, default_value = "sim/corpus/mutants.txt")]
     recorded: PathBuf,
     /// The page whose table is generated.
-    #[arg(long, default_value = "docs/kill-table.md")]
+    #[arg(long, default_value = "docs/internals/kill-table.md")]
     page: PathBuf,
     /// Write nothing, and fail if the page is out of date.
     #[arg(long)]

@@ -26,7 +26,7 @@ pub(super) struct Arguments {
     /// Write the run's choices to this file, for `shrink` or as a regression case.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Write the clients' history to this file (`docs/histories.md`).
+    /// Write the clients' history to this file (`docs/engine/histories.md`).
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 }

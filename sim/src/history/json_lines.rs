@@ -1,5 +1,5 @@
 //! A history as JSON lines, an event a line, in the form of Jepsen's histories, so that other
-//! checkers can read it. `docs/histories.md` describes it.
+//! checkers can read it. `docs/engine/histories.md` describes it.
 
 use std::{
     collections::BTreeMap,
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn the_format_is_the_one_of_the_page() {
-        let page = include_str!("../../../docs/histories.md");
+        let page = include_str!("../../../docs/engine/histories.md");
         let lines = lines(&example(), Registers::key);
         assert_eq!(lines.lines().count(), 6);
         assert!(page.contains(&lines), "the page must show:\n{lines}");

@@ -1,4 +1,4 @@
-//! Every bound of the engine, in one table. `docs/limits.md` is its page for users.
+//! Every bound of the engine, in one table. `docs/reference/limits.md` is its page for users.
 //!
 //! A full queue, window or batch answers with a typed refusal; nothing here ever grows, blocks or
 //! drops silently.

@@ -135,10 +135,10 @@ codes! {
         "malformed CID", next "copy the whole CID as it was printed, beginning with b";
     /// JSON or another value cannot be read as what it should be.
     MalformedValue = 4, Usage, InvalidArgument, Nothing, AfterChange,
-        "malformed value", next "correct the input; docs/cli.md and docs/import.md show the forms";
+        "malformed value", next "correct the input; docs/reference/cli.md and docs/guide/import.md show the forms";
     /// Something is larger than its limit.
     TooLarge = 5, Error, InvalidArgument, Nothing, AfterChange,
-        "a limit is exceeded", next "make it smaller; docs/limits.md lists all limits";
+        "a limit is exceeded", next "make it smaller; docs/reference/limits.md lists all limits";
     /// A floating-point value is not a number or is infinite.
     NotANumber = 6, Usage, InvalidArgument, Nothing, AfterChange,
         "not a finite number", next "store a finite number, a text or null instead";
@@ -258,7 +258,7 @@ codes! {
         "a transaction met another one", next "run the whole transaction again";
     /// A statement cannot be carried out as it is.
     Statement = 45, Usage, InvalidArgument, Nothing, AfterChange,
-        "a statement cannot be carried out", next "correct the statement; docs/cypher.md shows the language";
+        "a statement cannot be carried out", next "correct the statement; docs/reference/cypher.md shows the language";
     /// A change would break a constraint.
     Constraint = 46, Error, FailedPrecondition, Nothing, AfterChange,
         "a constraint would be broken", next "change the values; SHOW CONSTRAINTS lists the constraints";

@@ -25,7 +25,7 @@ const OTHERS: [(&[u8], &str); 12] = [
     (b"KDBSNAP", "a part of a backup: `restore` reads its directory"),
     (b"```", "Markdown: remove the lines with the code fence (```)"),
 ];
-const NEO4J_DUMP: &str = "a dump of Neo4j: load it there, and export it as docs/from-neo4j.md shows";
+const NEO4J_DUMP: &str = "a dump of Neo4j: load it there, and export it as docs/start/from-neo4j.md shows";
 
 /// Refuses a file that begins like a known format that is not text.
 fn check_is_text(head: &[u8]) -> Result<(), ClusterError> {

@@ -3,7 +3,7 @@
 //! An entity's *first block* names what it is; its CID is the entity's identity for ever. Each update,
 //! deletion or re-creation appends a *version block* that links the identity and the version before, and
 //! holds the full properties after the change. Blocks are canonical DAG-CBOR, so that any IPLD tool can
-//! check a CID. `docs/graph-format.md` draws them.
+//! check a CID. `docs/internals/graph-format.md` draws them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

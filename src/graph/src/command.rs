@@ -1,7 +1,7 @@
 //! The bytes of one log entry of a partition.
 //!
 //! `version 01 | kind | …`, numbers little-endian, lengths as 32 bits, properties as a canonical DAG-CBOR
-//! map; drawn in `docs/graph-format.md`. Decoding is strict: whatever decodes encodes to the same bytes,
+//! map; drawn in `docs/internals/graph-format.md`. Decoding is strict: whatever decodes encodes to the same bytes,
 //! so a fingerprint of the bytes is a fingerprint of the operation.
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! What a graph holds, whatever rows it has in a store: the blocks of each entity, oldest first, and the sessions.
 //!
-//! From feature level 2 on digests and snapshots are of this. `docs/graph-format.md` says how it is written.
+//! From feature level 2 on digests and snapshots are of this. `docs/internals/graph-format.md` says how it is written.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 

@@ -3,7 +3,7 @@
 //! Each item of the state counts as 128 bits of BLAKE3; the digest is their wrapping sum. A sum does not depend on
 //! order, so a batch changes it by what it touches, and replicas that cut the same log into different batches agree. It
 //! finds accidents (a wrong apply, a flipped bit), not forgery. What the items are depends on the feature level: see
-//! `docs/graph-format.md`.
+//! `docs/internals/graph-format.md`.
 
 use std::ops::ControlFlow;
 

@@ -1,7 +1,7 @@
 //! The packed row of an edge's first version, from feature level 9.
 //!
 //! Most of an edge's first block repeats its row's key and head. A packed row cuts those spans out, and a reader pastes them back,
-//! so blocks and CIDs are unchanged. `docs/graph-format.md` has the layout.
+//! so blocks and CIDs are unchanged. `docs/internals/graph-format.md` has the layout.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The rows of a group in the graph store. `docs/graph-format.md` is the table of them.
+//! The rows of a group in the graph store. `docs/internals/graph-format.md` is the table of them.
 //!
 //! A key is the group (four bytes, big-endian), one byte for the table, and what identifies the row. CIDs
 //! stand as their 32-byte digests. Numbers in values are little-endian; those in keys are big-endian, so

@@ -1,7 +1,7 @@
 //! A group's whole state as a stream of bytes.
 //!
 //! The stream is a header, frames of items in key order, and a trailer; every frame carries its CRC-32, the
-//! trailer the number of items and the digest over all of them. `docs/graph-format.md` draws it. Of a graph it holds
+//! trailer the number of items and the digest over all of them. `docs/internals/graph-format.md` draws it. Of a graph it holds
 //! the contents, or at the first feature level the rows of release 0.1; of any other group, as the meta group, its rows.
 //!
 //! An import replaces the group's state. It reads the stream twice: once to check it, so that a damaged

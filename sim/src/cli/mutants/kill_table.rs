@@ -1,4 +1,4 @@
-//! `kill-table`: the generated part of `docs/kill-table.md`. It runs no seed.
+//! `kill-table`: the generated part of `docs/internals/kill-table.md`. It runs no seed.
 
 use std::collections::BTreeMap;
 

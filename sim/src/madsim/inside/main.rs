@@ -62,7 +62,7 @@ struct Arguments {
     /// The share of messages that replicate something and are lost.
     #[arg(long, default_value = "0")]
     failure_rate: FailureRate,
-    /// A file for what clients asked and were told, as `docs/histories.md` describes.
+    /// A file for what clients asked and were told, as `docs/engine/histories.md` describes.
     #[arg(long)]
     history: Option<PathBuf>,
     /// Make the choices that standard input holds as JSON, not those of the seed.

@@ -1,6 +1,6 @@
 //! Whole partitions made without their logs: the formats behind offline import, restore and repartitioning.
 //!
-//! Everything here works on the *items* of a snapshot of contents (`docs/graph-format.md`), one at a time. Sorting and files are
+//! Everything here works on the *items* of a snapshot of contents (`docs/internals/graph-format.md`), one at a time. Sorting and files are
 //! the caller's.
 
 mod history;

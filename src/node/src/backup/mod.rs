@@ -1,7 +1,7 @@
 //! Backups: a directory with one snapshot per partition, and how a cluster begins from one.
 //!
 //! ```text
-//! BACKUP/partition-00000.snapshot   the partition's whole state: docs/graph-format.md
+//! BACKUP/partition-00000.snapshot   the partition's whole state: docs/internals/graph-format.md
 //! BACKUP/…
 //! BACKUP/backup.json                written last: without it the backup is not complete
 //! ```

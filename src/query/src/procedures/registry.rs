@@ -68,7 +68,7 @@ const PROCEDURES: &[(&str, &str, Source)] = &[
     (
         "apoc.import.json(file :: STRING, config = {} :: MAP) :: (file :: STRING, source :: STRING, format :: STRING, nodes :: INTEGER, \
          relationships :: INTEGER, properties :: INTEGER, rows :: INTEGER, done :: BOOLEAN)",
-        "Creates the entities of `apoc.export.json`, in one transaction. Takes `importIdName` and `cleanup`. Use [`import`](../import.md) for large files.",
+        "Creates the entities of `apoc.export.json`, in one transaction. Takes `importIdName` and `cleanup`. Use [`import`](../guide/import.md) for large files.",
         Writes(include_str!("cypher/import_json.cypher")),
     ),
     (

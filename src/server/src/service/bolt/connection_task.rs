@@ -303,7 +303,7 @@ impl ConnectionTask {
         if self.lacks_tls && self.connection.version().is_some() {
             self.dismiss(
                 "Neo.ClientError.Security.Forbidden",
-                "This node speaks TLS only: turn encryption on and trust the cluster's ca.pem (docs/drivers.md). \
+                "This node speaks TLS only: turn encryption on and trust the cluster's ca.pem (docs/guide/drivers.md). \
                  neo4j+s:// works only with a certificate that the system trusts.",
             );
         }
