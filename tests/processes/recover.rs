@@ -9,6 +9,7 @@ use crate::{
     command::run,
     damaged_log::{flip_a_byte_of, start_keeping},
     harness::{Cluster, WAIT_TIMEOUT},
+    history::integer,
     load::{Load, count_to, counter_named},
 };
 
@@ -62,6 +63,7 @@ async fn what_two_of_three_nodes_hold_is_everything_that_was_acknowledged() {
 async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     const MARK: &str = "an-entry-that-nobody-else-has";
     let mut cluster = start_keeping(1, 2).await;
+    cluster.until_raised().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     let lost = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let mut kept = Vec::new();
@@ -93,5 +95,8 @@ async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     let client = cluster.client(WAIT_TIMEOUT).await;
     assert!(client.entity(&lost.cid, ReadFrom::default()).await.expect("an answer").is_none());
     client.execute(counter_named(MARK), None).await.expect("the partition takes writes");
+    // After a repartitioning, any partition can hold the ids that the lost one would begin with.
+    let repeated = format!("MATCH (n) RETURN count(n) - count(DISTINCT id(n) % {})", 1_u64 << 36);
+    assert_eq!(integer(&client, &repeated).await, 0);
     cluster.finish();
 }

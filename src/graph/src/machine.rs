@@ -31,6 +31,7 @@ use crate::{
     layout::{self, State},
     level,
     live_nodes::LiveNodeCache,
+    numeric_id,
     outcome::{GraphError, Outcome},
     overlay::Overlay,
     released,
@@ -53,8 +54,8 @@ pub enum Effect {
     Nothing,
 }
 
-/// Rows that most entries touch: those of an edge, its outcome, and an earlier outcome that goes.
-pub(crate) const ROWS_PER_ENTRY: usize = 6;
+/// Rows that most entries touch: those of an edge and its id, its outcome, and an earlier outcome that goes.
+pub(crate) const ROWS_PER_ENTRY: usize = 8;
 /// Entries for whose rows a batch makes room at its beginning.
 const ENTRIES_EXPECTED_MAX: usize = 256;
 
@@ -119,7 +120,24 @@ impl GraphMachine {
         position: Position,
         level: FeatureLevel,
     ) -> Result<Self, StoreError> {
+        Self::create_with_next_id(store, group, position, level, None)
+    }
+
+    /// The same for a partition that must not assign the serial numbers below `next_id`.
+    #[doc(hidden)]
+    pub fn create_with_next_id<S: GraphStore>(
+        store: &S,
+        group: GroupId,
+        position: Position,
+        level: FeatureLevel,
+        next_id: Option<u64>,
+    ) -> Result<Self, StoreError> {
         let (mut batch, mut sums) = (Batch::new(), Sums::new(true));
+        if let Some(serial) = next_id {
+            let (key, row) = (numeric_id::next_key(group).to_vec(), serial.to_le_bytes().to_vec());
+            sums.add(row_sum(&key, &row));
+            batch.put(key, row);
+        }
         if level > FeatureLevel::FIRST {
             let activation = Activation { index: position.index, floor: Timestamp::ZERO };
             let activation = (level >= FeatureLevel::CHANGE_ROWS).then_some(activation);
@@ -155,7 +173,7 @@ impl GraphMachine {
         let level = level::level_of(store, group)?;
         // Only below that level can a released program have written to the store.
         if level < FeatureLevel::NUMERIC_IDS {
-            super::numeric_id::backfill(store, group)?;
+            numeric_id::backfill(store, group)?;
         }
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
         let (living, answers) = (LiveNodeCache::default(), Vec::new());
@@ -169,7 +187,7 @@ impl GraphMachine {
             horizon: Horizon::of(store, group)?,
             seal: Seal::of(store, group)?,
             clock,
-            next_id: super::numeric_id::next_of(store, group)?,
+            next_id: numeric_id::next_of(store, group)?,
             locked,
             resolved: BTreeMap::new(),
             held: BTreeMap::new(),

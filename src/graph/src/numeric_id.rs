@@ -76,7 +76,11 @@ pub(crate) fn parse_next(row: &[u8]) -> Result<u64, StoreError> {
     row.try_into().map(u64::from_le_bytes).map_err(|_| StoreError::Damaged("the next numeric id"))
 }
 
-pub(crate) fn next_of(view: &dyn ReadView, group: GroupId) -> Result<Option<u64>, StoreError> {
+/// The serial number of a partition's next id. `None`: it has assigned none.
+///
+/// # Errors
+/// If the store fails.
+pub fn next_of(view: &dyn ReadView, group: GroupId) -> Result<Option<u64>, StoreError> {
     view.get(&next_key(group))?.map(|row| parse_next(&row)).transpose()
 }
 

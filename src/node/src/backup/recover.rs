@@ -26,7 +26,7 @@ use kotoba_consensus::{
     },
     raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
 };
-use kotoba_graph::{self as graph, GraphMachine, snapshot, watch::CachingStore};
+use kotoba_graph::{self as graph, GraphMachine, numeric_id, snapshot, watch::CachingStore};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{DatabaseRef, qualified_id, split_id},
@@ -448,16 +448,23 @@ impl Plan {
         let survivors = self.survivors()?;
         let unfinished = Unfinished::begin(backup)?;
         let workbench = Workbench::open(unfinished.path())?;
-        let mut saved = Vec::new();
-        for planned in &self.partitions {
+        let (mut saved, mut next_id) = (BTreeMap::new(), None);
+        // Lost partitions come last, because they continue from the highest serial number of the others.
+        let (lost, left): (Vec<_>, Vec<_>) =
+            self.partitions.iter().partition(|planned| planned.from.is_none());
+        for planned in left.into_iter().chain(lost) {
             let partition = PartitionId(planned.partition);
             let survivor = survivors.0.iter().find(|survivor| planned.from.as_ref() == Some(&survivor.dir));
-            let source = survivor.map(|survivor| (survivor, Index(planned.index)));
-            saved.push(save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?.0);
+            let source =
+                survivor.map_or(Source::Lost { next_id }, |it| Source::Log(it, Index(planned.index)));
+            let (file, store) =
+                save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?;
+            next_id = next_id.max(numeric_id::next_of(store, survivors.group(partition))?);
+            saved.insert(planned.partition, file);
             progress();
         }
         workbench.remove()?;
-        Manifest::new(self.cluster_id.clone(), self.replication_factor, saved)
+        Manifest::new(self.cluster_id.clone(), self.replication_factor, saved.into_values().collect())
             .with(None, &survivors.registers()?)
             .write(unfinished.path())?;
         unfinished.finish(None, MANIFEST)
@@ -484,12 +491,20 @@ impl Workbench {
     }
 }
 
-/// Saves a partition's state with a survivor's log applied up to an index, or an empty one where nothing is left of it. Also
-/// returns the store that holds this state.
+/// What is left of a partition.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    /// A survivor's state, with its log applied up to this index.
+    Log(&'a Survivor, Index),
+    /// Nothing. After a repartitioning, other partitions hold ids that this one assigned, so it must not begin again at zero.
+    Lost { next_id: Option<u64> },
+}
+
+/// Saves a partition's state. Also returns the store that holds this state.
 fn save<'a>(
     layout: LayoutId,
     partition: PartitionId,
-    source: Option<(&'a Survivor, Index)>,
+    source: Source<'a>,
     workbench: &'a Store,
     dir: &Path,
 ) -> Result<(SavedPartition, &'a Store), ClusterError> {
@@ -498,7 +513,7 @@ fn save<'a>(
         |problem: String| ClusterError::new(ErrorCode::File, format!("{}: {problem}", path.display()));
     let write = |store: &Store| write_snapshot(store.group_view(group), group, &path).map_err(failed);
     let store = match source {
-        Some((survivor, last)) => {
+        Source::Log(survivor, last) => {
             let (applied, _) = write(&survivor.store)?;
             if applied < last {
                 let mut file = fs::File::open(&path).map_err(|error| failed(error.to_string()))?;
@@ -517,13 +532,13 @@ fn save<'a>(
                 &survivor.store
             }
         }
-        None => {
-            GraphMachine::create_at_level(
-                workbench,
-                group,
-                GENESIS,
-                if layout.is_genesis() { FeatureLevel::FIRST } else { machine::FOUNDING_LEVEL },
-            )?;
+        Source::Lost { next_id } => {
+            let level = match next_id {
+                Some(_) => FeatureLevel::ASSIGNED_IDS,
+                None if layout.is_genesis() => FeatureLevel::FIRST,
+                None => machine::FOUNDING_LEVEL,
+            };
+            GraphMachine::create_with_next_id(workbench, group, GENESIS, level, next_id)?;
             write(workbench)?;
             workbench
         }

@@ -14,7 +14,7 @@ use kotoba_graph::{
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 
-use super::{Plan, PlannedPartition, Survivor, Survivors, Workbench, save};
+use super::{Plan, PlannedPartition, Source, Survivor, Survivors, Workbench, save};
 use crate::backup::{MANIFEST, Manifest, Unfinished, file_name, manifest::renew_constraints};
 
 /// What the directories hold and the new cluster will not.
@@ -39,10 +39,11 @@ impl Plan {
         let unfinished = Unfinished::begin(backup)?;
         let workbench = Workbench::open(unfinished.path())?;
         let (mut saved, mut below) = (Vec::new(), Timestamp(u64::MAX));
-        for (planned, source) in self.partitions.iter().zip(sources) {
+        for (planned, (survivor, committed)) in self.partitions.iter().zip(sources) {
             let partition = PartitionId(planned.partition);
+            let source = Source::Log(survivor, committed);
             let (file, store) =
-                save(survivors.layout(), partition, Some(source), &workbench.store, unfinished.path())?;
+                save(survivors.layout(), partition, source, &workbench.store, unfinished.path())?;
             below = below.min(complete_below(store, survivors.group(partition))?);
             saved.push(file);
             progress();
