@@ -114,6 +114,8 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     let [backup, restored] = ["backup", "restored"].map(|name| cluster.path(name));
     let refusal = cluster.command(&["backup", &text(&backup), "--feature-level=10"]).await;
     assert!(refusal.code != 0 && refusal.stderr.contains("feature level 11"), "{refusal:?}");
+    // An assigned id needs the newest backup format.
+    cluster.command(&["node", "create", "name=Ann"]).await.success();
     cluster.command(&["backup", &text(&backup)]).await.success();
     let into = ["--node-id=r", "--address=127.0.0.1:1", &format!("--data-dir={}", text(&restored))];
     run(&[&["restore", &text(&backup)], &into[..]].concat()).await.success();

@@ -66,7 +66,24 @@ pub(super) fn replay(history: &History) -> Result<Graph, Violation> {
         .iter()
         .enumerate()
         .try_for_each(|(id, operation)| edge_target(&graph, history, id, operation))?;
+    numeric_ids(history)?;
     Ok(graph)
+}
+
+/// All reads agree on each entity's stored numeric id, and no two entities share one.
+fn numeric_ids(history: &History) -> Verdict {
+    let reads = history.operations.iter().flat_map(|operation| &operation.reads);
+    let (mut ids, mut owners) = (BTreeMap::new(), BTreeMap::new());
+    for found in reads.chain(history.audits.iter().map(|(_, read)| read)).flat_map(|read| &read.found) {
+        let (entity, id) = (Cid::from_digest(found.identity), found.id);
+        let first = *ids.entry(entity).or_insert(id);
+        // An edge that is created again after its collection gets a new id.
+        let may_change = history.collects && found.edge.is_some();
+        ensure!(first == id || may_change, Invariant, "{entity} has the numeric ids {first:?} and {id:?}");
+        let owner = id.map_or(entity, |id| *owners.entry(id).or_insert(entity));
+        ensure!(owner == entity, Invariant, "{owner} and {entity} have the numeric id {id:?}");
+    }
+    Ok(())
 }
 
 fn serial_order(history: &History) -> Vec<(Position, Step<'_>)> {
@@ -116,10 +133,12 @@ fn compare(graph: &Graph, read: &Read, properties: Option<&[Name]>, reader: Argu
 
 /// What a reader can tell of an entity.
 fn project(found: &Found, properties: Option<&[Name]>) -> (Found, Option<Content>) {
-    let Some(properties) = properties else { return (found.clone(), None) };
+    // The reference graph has no numeric ids: see `numeric_ids`.
+    let found = Found { id: None, ..found.clone() };
+    let Some(properties) = properties else { return (found, None) };
     let mut content = (!found.deleted).then(|| Content::decode(&found.block));
     content.iter_mut().for_each(|content| content.properties.retain(|name, _| properties.contains(name)));
-    (Found { version: found.identity, block: Vec::new(), ..found.clone() }, content)
+    (Found { version: found.identity, block: Vec::new(), ..found }, content)
 }
 
 fn describe(found: &[Found]) -> String {

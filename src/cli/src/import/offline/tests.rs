@@ -43,13 +43,16 @@ fn online(paths: &[PathBuf], options: &Options) -> Result<Entities, ClusterError
 
 fn offline(paths: &[PathBuf], options: &Options, backup: &Path) -> Result<Entities, ClusterError> {
     let report = import(paths, options, backup, PARTITIONS).inspect_err(|_| assert!(!backup.exists()))?;
-    let mut entities = BTreeSet::new();
+    let (mut entities, mut ids) = (BTreeSet::new(), BTreeSet::new());
     for (partition, saved) in (0..).map(PartitionId).zip(Manifest::read(backup)?.partitions) {
         assert_eq!(inspect(backup, partition)?.digest, saved.digest);
         let mut file = fs::File::open(backup.join(file_name(partition))).unwrap();
         bulk::read_items(partition.group(), &mut file, &Cut::default(), |key, value| {
             if let bulk::Role::Version(_) = bulk::Role::of(key, value)? {
-                entities.insert(Cid::of(&value[1..]));
+                // The flags are followed by the numeric id and the block.
+                let (id, block) = postcard::take_from_bytes::<u64>(&value[1..]).unwrap();
+                assert!(ids.insert(id), "the id {id} was assigned twice");
+                entities.insert(Cid::of(block));
             }
             Ok(())
         })
