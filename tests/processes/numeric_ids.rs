@@ -89,6 +89,25 @@ async fn numeric_ids_are_small_and_unique_and_outlive_a_restart_and_a_restore() 
     cluster.finish();
 }
 
+/// A coordinator reads the partitions that other nodes lead with one call each.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_coordinator_returns_the_id_that_a_partition_has_assigned() {
+    let cluster = Cluster::start(8).await;
+    cluster.until_raised().await;
+    let mut drivers = Vec::new();
+    for node in 0..3 {
+        drivers.push(Driver::log_on(&bolt_address(&cluster, node).await, "", "").unwrap());
+    }
+    for number in 0..12 {
+        cluster.command(&["node", "create", "--label=A", &format!("k={number}")]).await.success();
+        for driver in &mut drivers {
+            let large = "MATCH (n:A) SET n.x = 1 RETURN '<' + toString(max(id(n)) >= 2^53) + '>'";
+            assert!(driver.run(large, &[]).unwrap().contains("<false>"));
+        }
+    }
+    cluster.finish();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seeks_of_numeric_ids_conflict_like_other_reads() {
     let mut cluster = Cluster::prepare(1, 4);

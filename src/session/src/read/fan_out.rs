@@ -33,7 +33,12 @@ pub(crate) struct FanOut {
 pub(crate) enum FanOutAnswer {
     Empty(Index),
     Found(Index, Box<ReadResponse>),
-    Failed { code: String, message: String },
+    Failed {
+        code: String,
+        message: String,
+    },
+    /// With what [`ReadResponse::append_ids`] gives. Only partitions at feature level 11 have such ids.
+    FoundWithIds(Index, Box<ReadResponse>, Vec<u8>),
 }
 
 impl FanOut {
@@ -72,14 +77,19 @@ impl ReadService {
             Some(_) => return Err(calls::unreadable()),
             None => return Ok(None),
         };
-        let answer = |answer| match answer {
-            FanOutAnswer::Empty(admitted) => Ok((admitted, ReadResponse::default())),
-            FanOutAnswer::Found(admitted, response) => {
-                memory
-                    .hold(response.found.iter().map(|found| size_of_val(found) + found.block.len()).sum())?;
-                Ok((admitted, *response))
-            }
-            FanOutAnswer::Failed { code, message } => Err(ClusterError::from_wire(&code, &message)),
+        let answer = |answer| {
+            let (admitted, response) = match answer {
+                FanOutAnswer::Empty(admitted) => return Ok((admitted, ReadResponse::default())),
+                FanOutAnswer::Failed { code, message } => {
+                    return Err(ClusterError::from_wire(&code, &message));
+                }
+                FanOutAnswer::Found(admitted, response) => (admitted, *response),
+                FanOutAnswer::FoundWithIds(admitted, response, ids) => {
+                    (admitted, response.with_ids(&ids).map_err(|_| calls::unreadable())?)
+                }
+            };
+            memory.hold(response.found.iter().map(|found| size_of_val(found) + found.block.len()).sum())?;
+            Ok((admitted, response))
         };
         Ok(Some(answers.into_iter().map(answer).collect()))
     }
@@ -113,7 +123,12 @@ impl ReadService {
                         .map(|found| size_of_val(found) + found.block.len())
                         .sum::<usize>(),
                 )?;
-                Ok(FanOutAnswer::Found(admitted, Box::new(response)))
+                let ids = response.append_ids(Vec::new());
+                Ok(if ids.is_empty() {
+                    FanOutAnswer::Found(admitted, Box::new(response))
+                } else {
+                    FanOutAnswer::FoundWithIds(admitted, Box::new(response), ids)
+                })
             }
             Err(error) if error.code() == ErrorCode::TooLarge => Err(error),
             Err(error) => {
