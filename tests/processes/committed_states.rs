@@ -120,3 +120,61 @@ async fn a_mirror_of_the_feed_equals_the_graph_after_single_writes() {
     assert_eq!((mirrored(&client).await, actual.len()), (actual.clone(), 8));
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_gets_no_relationship_whose_end_was_erased_from_the_history() {
+    let (cluster, client) = start_alone(2, "").await;
+    for words in [
+        "node create --key=a",
+        "node create --key=b",
+        "edge create a OLD b",
+        "node delete b",
+        "node create --key=b",
+        "node update b x=1",
+        "erase --history-only b",
+        "edge create a NEW b",
+    ] {
+        cluster.command(&Vec::from_iter(words.split(' '))).await.success();
+    }
+    assert_eq!(mirrored(&client).await, texts(&client, "MATCH ()-[r]->() RETURN elementId(r)").await);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn single_writes_and_imports_find_entities_without_their_first_block() {
+    const EDGES: &str = "MATCH ()-[r]->() RETURN type(r) + toString(r.x) AS edge ORDER BY edge";
+    let (cluster, client) = start(4).await;
+    let file = cluster.path("graph.jsonl");
+    let import = async |lines: &str| {
+        std::fs::write(&file, lines).unwrap();
+        cluster.command(&["import", file.to_str().unwrap()]).await.success();
+    };
+    let keyed = |x: u8| {
+        let edge =
+            serde_json::json!({"edge": "KEYED", "from": "a", "to": "a", "key": "k", "properties": {"x": x}});
+        format!("{{\"node\":\"a\"}}\n{edge}\n")
+    };
+    import(&keyed(1)).await;
+    import(&keyed(2)).await;
+    let erased = texts(&client, "MATCH ()-[r]->() RETURN elementId(r)").await.remove(0);
+    cluster.command(&["erase", "--history-only", &erased]).await.success();
+    import(&keyed(3)).await;
+    let initial = texts(&client, "CREATE ()-[r:INITIAL]->() SET r.x = 1 RETURN elementId(r)").await.remove(0);
+    for version in ["v=1", "v=2"] {
+        cluster.command(&["node", "create", "--key=shared", version]).await.success();
+    }
+
+    import(&cluster.command(&["export"]).await.success().stdout).await;
+    assert_eq!(texts(&client, EDGES).await, ["INITIAL1", "KEYED3"]);
+    assert_eq!(integer(&client, "MATCH (n) RETURN count(n)").await, 5);
+
+    for edge in [&erased, &initial] {
+        cluster.command(&["edge", "update", edge, "x=4"]).await.success();
+    }
+    assert_eq!(texts(&client, EDGES).await, ["INITIAL4", "KEYED4"]);
+    for edge in [&erased, &initial] {
+        cluster.command(&["edge", "delete", edge]).await.success();
+    }
+    assert_eq!(texts(&client, EDGES).await, [""; 0]);
+    cluster.finish();
+}

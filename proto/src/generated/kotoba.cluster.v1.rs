@@ -485,6 +485,10 @@ pub struct GetBlockRequest {
     pub cid: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<ReadOptions>,
+    /// If the CID names an entity whose first block is not stored, answer with an outline of that block. It has the entity's key, and an
+    /// edge's label and endpoints, but no properties, so its CID differs.
+    #[prost(bool, tag = "3")]
+    pub outline: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetBlockResponse {

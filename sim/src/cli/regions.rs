@@ -1,4 +1,4 @@
-//! `regions`: the figures of `docs/operate/regions.md`.
+//! `regions`: the figures of `docs/reference/performance.md`.
 
 use super::{
     CommandError,

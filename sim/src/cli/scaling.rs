@@ -1,4 +1,4 @@
-//! `scaling`: the message counts of `docs/operate/scaling.md`.
+//! `scaling`: the message counts of `docs/reference/performance.md`.
 
 use super::{
     CommandError,

@@ -123,7 +123,26 @@ impl Client {
     /// # Errors
     /// A malformed CID, or no answer within the deadline.
     pub async fn block(&self, cid: &str, from: ReadFrom) -> Result<Option<bytes::Bytes>, ClusterError> {
-        let request = v1::GetBlockRequest { cid: cid.into(), options: from.options() };
+        self.get_block(v1::GetBlockRequest { cid: cid.into(), options: from.options(), outline: false }, from)
+            .await
+    }
+
+    /// An entity's first block, or its outline if that block is not stored. Both have the entity's key.
+    #[doc(hidden)]
+    pub async fn block_or_outline(
+        &self,
+        cid: &str,
+        from: ReadFrom,
+    ) -> Result<Option<bytes::Bytes>, ClusterError> {
+        self.get_block(v1::GetBlockRequest { cid: cid.into(), options: from.options(), outline: true }, from)
+            .await
+    }
+
+    async fn get_block(
+        &self,
+        request: v1::GetBlockRequest,
+        from: ReadFrom,
+    ) -> Result<Option<bytes::Bytes>, ClusterError> {
         let answer = self.ask(from.route(), call!(get_block, request)).await?;
         Ok(answer.found.then_some(answer.block))
     }

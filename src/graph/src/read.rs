@@ -15,7 +15,7 @@ use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 use crate::{
-    Block, Cid, Generation, Kind, Marks, Properties, Value,
+    Block, Cid, EdgeBlock, Generation, Kind, Marks, NodeBlock, Properties, Value,
     cursor::Cursor,
     dag_cbor,
     history::shared_values,
@@ -183,6 +183,42 @@ pub fn block(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<Option<By
     }
     let place = view.get(&rows::version_key(group, cid))?;
     place.map(|place| Later::at(view, group, &place).map(|version| version.block)).transpose()
+}
+
+/// What to return for an entity whose first block was collected or erased, or was never stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfTruncated {
+    /// No block.
+    Nothing,
+    /// A block with the entity's key, and an edge's label and endpoints. It has no properties, so its CID is not the identity.
+    Outline,
+}
+
+/// Like [`block`], with a choice for truncated entities.
+///
+/// # Errors
+/// Where the store fails or holds a damaged row.
+pub fn block_or(
+    view: &impl ReadView,
+    group: GroupId,
+    cid: Cid,
+    truncated: IfTruncated,
+) -> Result<Option<Bytes>, StoreError> {
+    let found = block(view, group, cid)?;
+    if found.is_some() || truncated == IfTruncated::Nothing {
+        return Ok(found);
+    }
+    let Some(Stored { key, head, .. }) = Stored::any(view, group, cid)? else { return Ok(None) };
+    let outline = match head.target {
+        None => NodeBlock { key: head.key, properties: Properties::new() }.encode(),
+        Some(FarEnd { node: target, source_generation, target_generation }) => {
+            let (source, label, _) = rows::parse_edge_key(&key)?;
+            let (label, properties) = (label.to_owned(), Properties::new());
+            EdgeBlock { label, source, target, source_generation, target_generation, properties }
+                .encode_with(&Marks { edge_key: head.key, ..Marks::default() })
+        }
+    };
+    outline.map(Some).map_err(|_| StoreError::Damaged("an entity"))
 }
 
 /// An entity by its identity; `None` where the group has none of this identity.

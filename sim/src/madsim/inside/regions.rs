@@ -1,4 +1,4 @@
-//! Three regions with a client each: every figure of `docs/operate/regions.md` is measured here and held against its bound.
+//! Three regions with a client each: every figure of `docs/reference/performance.md` is measured here and held against its bound.
 //!
 //! First region A has all voters, and B and C a learner each. Then every region has one voter. In both layouts each region
 //! loses its power once. Time passes in the network, the disks and timers; the processor takes none.

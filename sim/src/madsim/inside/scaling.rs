@@ -1,4 +1,4 @@
-//! The messages that a statement takes in a healthy cluster of some size, for `docs/operate/scaling.md`.
+//! The messages that a statement takes in a healthy cluster of some size, for `docs/reference/performance.md`.
 //!
 //! A message is one write to a connection between two nodes. Those of an idle cluster are subtracted.
 

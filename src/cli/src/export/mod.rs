@@ -148,7 +148,7 @@ impl Scan {
         let key_of = |cid: String| async move {
             let first = self
                 .client
-                .block(&cid, ReadFrom { partition: Some(self.partition), ..self.from.clone() })
+                .block_or_outline(&cid, ReadFrom { partition: Some(self.partition), ..self.from.clone() })
                 .await?;
             Ok::<_, ClusterError>((
                 cid,

@@ -311,11 +311,13 @@ impl ExistingEdges {
                 ));
             }
             // Only an edge's first block has its key.
-            let Some(first) = client.block(&neighbor.edge, from.clone()).await? else { continue };
+            let Some(first) = client.block_or_outline(&neighbor.edge, from.clone()).await? else { continue };
             let Ok((Block::Edge(edge), marks)) = Block::decode_with_marks(&first) else { continue };
             let is_restored = numeric_id::in_block(&first).is_some() && has_revived_end(&edge);
             let KeyHashes { key, restored, unkeyed, .. } = KeyHashes::of(edge, &marks)?;
             let equal = if is_restored { Some(restored) } else { key.is_none().then_some(unkeyed) };
+            // An outline has no properties to compare.
+            let equal = equal.filter(|_| Cid::of(&first) == id);
             edges.extend(
                 key.into_iter().chain(if is_exact { Some(identity) } else { equal }).map(|it| (it, id)),
             );

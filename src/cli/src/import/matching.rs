@@ -59,7 +59,7 @@ pub(super) async fn find(
         let asked: Vec<PartitionId> = unread.keys().copied().collect();
         let by_keys =
             stream::iter(asked).map(|partition| client.nodes_by_keys(partition, keys, ReadFrom::default()));
-        let cids = keys.iter().filter_map(|key| key.parse::<Cid>().ok());
+        let cids = keys.iter().filter_map(|key| key.rsplit('#').next()?.parse::<Cid>().ok());
         let cids: Vec<Cid> =
             cids.filter(|cid| unread.contains_key(&partition_of(&cid.to_bytes(), partitions))).collect();
         let by_cids = stream::iter(cids).map(|cid| async move {
@@ -81,7 +81,10 @@ fn note(named: &mut SpillMap<Named>, node: &v1::Entity) -> Result<bool, ClusterE
         return Ok(false);
     }
     let mut is_named = false;
-    for name in [&node.key, &node.cid].map(|name| key_hash(name.as_bytes())) {
+    // The last is an export's name for a node whose key another node has too.
+    for name in
+        [&node.key, &node.cid, &format!("{}#{}", node.key, node.cid)].map(|name| key_hash(name.as_bytes()))
+    {
         let Some(mut known) = named.get(name)? else { continue };
         is_named = true;
         let identity = *cid(&node.cid)?.digest();

@@ -41,8 +41,8 @@ pub enum HistoryQuery {
     Incarnations(Vec<Identity>),
     /// The stored nodes with this key, deleted or not, in their current versions.
     Keyed(String),
-    /// For each node that was ever deleted, its last version up to and including a timestamp, without the block. There is no second page.
-    /// From feature level 11.
+    /// For each node that was ever deleted, its last version up to and including a timestamp, or else its oldest one, without the block.
+    /// There is no second page. From feature level 11.
     Generations(Vec<(Identity, Timestamp)>),
 }
 
@@ -252,14 +252,28 @@ impl Executor<'_> {
     fn generations(&mut self, nodes: &[(Identity, Timestamp)]) -> Result<(), StoreError> {
         for (of, &(node, at)) in (0..).zip(nodes) {
             let node = Cid::from_digest(node);
-            if self.view.get(&rows::cid_key(self.group, rows::ENDED, node))?.is_some()
-                && let Some(version) =
-                    MvccReader::new(self.view, self.group, Timestamp(at.0.saturating_add(1)))?.node(node)?
-            {
-                self.push(of, &version, Vec::new())?;
+            if self.view.get(&rows::cid_key(self.group, rows::ENDED, node))?.is_none() {
+                continue;
             }
+            let version = match MvccReader::new(self.view, self.group, Timestamp(at.0.saturating_add(1)))?
+                .node(node)?
+            {
+                // An erasure has removed that version, and with it the deletions that a mirror would wait for.
+                None => self.oldest_version(node)?,
+                visible => visible,
+            };
+            version.map_or(Ok(()), |version| self.push(of, &version, Vec::new()))?;
         }
         Ok(())
+    }
+
+    fn oldest_version(&self, node: Cid) -> Result<Option<Stored>, StoreError> {
+        let get = &mut |key: &[u8]| self.view.get(key);
+        let Some(node) = Stored::node(self.group, node, &mut *get)? else { return Ok(None) };
+        let mut superseded = Cursor::new(self.view, KeyRange::prefix(&rows::history_prefix(&node.key)));
+        let Some((key, _)) = superseded.next()? else { return Ok(Some(node)) };
+        let (when, block) = node.version_at(rows::parse_history_key(&key)?, get)?;
+        node.rewound(when, block).map(Some)
     }
 
     fn keyed(&mut self, wanted: &str) -> Result<(), StoreError> {

@@ -227,9 +227,11 @@ impl Transaction {
             }
             (Some(first), now) => {
                 // The first block has a state that was never committed, so from feature level 11 it stays on the coordinator.
-                let (first, previous) = match self.options.level >= FeatureLevel::ASSIGNED_IDS {
-                    true => (without_content(first)?, VersionBlock::NO_PREVIOUS),
-                    false => (first.to_vec(), identity),
+                // A replay during an upgrade reuses the keys of its first attempt, which may have no ids.
+                let has_level = self.options.level >= FeatureLevel::ASSIGNED_IDS;
+                let (first, previous) = match numeric_id::without_content(first).filter(|_| has_level) {
+                    Some(outline) => (outline.into(), VersionBlock::NO_PREVIOUS),
+                    None => (first.to_vec(), identity),
                 };
                 let base =
                     Base { version: *previous.digest(), generation: Generation::FIRST.0, deleted: false };
@@ -247,14 +249,6 @@ impl Transaction {
             }
         }
     }
-}
-
-/// What an initial version needs of a first block: a key with its id, and an edge's type and endpoints.
-fn without_content(first: &[u8]) -> Result<Vec<u8>, ClusterError> {
-    let block = numeric_id::without_content(first);
-    block
-        .map(Vec::from)
-        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "a new entity has no generated key"))
 }
 
 fn encoded(block: Result<Bytes, kotoba_graph::ValueError>) -> Result<Bytes, ClusterError> {

@@ -28,7 +28,11 @@ use kotoba_consensus::{
     placement::{PartitionId, database::INDEX_GAP},
     raft::Index,
 };
-use kotoba_graph::{Cid, Marks, Properties, read::HistoryPage, transaction::ReadScope};
+use kotoba_graph::{
+    Cid, Marks, Properties,
+    read::{HistoryPage, IfTruncated},
+    transaction::ReadScope,
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{Entity, EntityKind, Query, QueryResult, ReadPlace, Version},
@@ -96,14 +100,15 @@ impl Reads {
     pub async fn block(
         &self,
         cid: Cid,
+        truncated: IfTruncated,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Bytes>>, ClusterError> {
         let first = self.first_place(&cid, context).await?;
-        if let Some(found) = self.block_in(first, cid, context).await? {
+        if let Some(found) = self.block_in(first, cid, truncated, context).await? {
             return Ok(Some(found));
         }
         match self.other_place(cid, first, context).await? {
-            Some(partition) => self.block_in(partition, cid, context).await,
+            Some(partition) => self.block_in(partition, cid, truncated, context).await,
             None => Ok(None),
         }
     }
@@ -386,13 +391,14 @@ impl Reads {
         &self,
         partition: PartitionId,
         cid: Cid,
+        truncated: IfTruncated,
         context: ReadContext<'_>,
     ) -> Result<Option<Found<Bytes>>, ClusterError> {
         if !self.answers_here(partition, context)? {
-            return remote::block(self, partition, cid, context).await;
+            return remote::block(self, partition, cid, truncated, context).await;
         }
         let index = self.freshen(partition, context).await?;
-        let block = self.router.reads.block(partition, &cid)?;
+        let block = self.router.reads.block(partition, &cid, truncated)?;
         Ok(block.map(|value| Found { value, partition, index }))
     }
 

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use kotoba_consensus::{placement::PartitionId, raft::Index};
 use kotoba_db_cluster_proto::v1;
-use kotoba_graph::{Cid, Kind, read::HistoryPage};
+use kotoba_graph::{
+    Cid, Kind,
+    read::{HistoryPage, IfTruncated},
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
@@ -66,9 +69,14 @@ pub(super) async fn block(
     reads: &Reads,
     partition: PartitionId,
     cid: Cid,
+    truncated: IfTruncated,
     context: ReadContext<'_>,
 ) -> Result<Option<Found<Bytes>>, ClusterError> {
-    let request = v1::GetBlockRequest { cid: cid.to_string(), options: Some(context.to_wire(partition)) };
+    let request = v1::GetBlockRequest {
+        cid: cid.to_string(),
+        options: Some(context.to_wire(partition)),
+        outline: truncated == IfTruncated::Outline,
+    };
     let response = ask!(reads, partition, get_block, request)?;
     context.note_wire(response.staleness);
     Ok(response.found.then_some(Found { value: response.block, partition, index: Index::ZERO }))

@@ -27,7 +27,7 @@ use kotoba_consensus::{
 use kotoba_db_cluster_proto::v1::{
     ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
 };
-use kotoba_graph::{Block, Cid, transaction::ReadScope};
+use kotoba_graph::{Block, Cid, read::IfTruncated, transaction::ReadScope};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{self, channels::Channels},
@@ -393,7 +393,7 @@ impl Router {
         Ok(Some((partition, ClusterError::new(ErrorCode::WrongKind, what))))
     }
 
-    /// A block of a partition, linearizably.
+    /// A block of a partition, or the outline of a truncated entity's first block, linearizably.
     async fn block(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -401,14 +401,15 @@ impl Router {
     ) -> Result<Option<Bytes>, ClusterError> {
         if self.routing.keeps_up(partition.group()) {
             // Blocks never change, and a lock does not show the CIDs of the versions that it holds.
-            if let Ok(Some(block)) = self.reads.block(partition, &cid) {
+            if let Ok(Some(block)) = self.reads.block(partition, &cid, IfTruncated::Outline) {
                 return Ok(Some(block));
             }
             self.fresh(partition, ReadMode::Index, ReadScope::Everything).await?;
-            return self.reads.block(partition, &cid);
+            return self.reads.block(partition, &cid, IfTruncated::Outline);
         }
         let request = GetBlockRequest {
             cid: cid.to_string(),
+            outline: true,
             options: Some(ReadOptions {
                 partition: Some(partition.0),
                 forwarded: true,

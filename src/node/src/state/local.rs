@@ -20,7 +20,7 @@ use kotoba_graph::{
     copy::{PageReply, PageRequest},
     history::{Purge, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
-    read::{HistoryPage, Page, PageOf},
+    read::{HistoryPage, IfTruncated, Page, PageOf},
     transaction::{Left, ReadScope},
     watch::{CacheLoad, CachedTable},
 };
@@ -53,7 +53,12 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     /// Whether the partition holds a block or entity with this CID.
     fn holds(&self, partition: PartitionId, cid: &Cid) -> Result<bool, ClusterError>;
     /// The bytes of a block.
-    fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError>;
+    fn block(
+        &self,
+        partition: PartitionId,
+        cid: &Cid,
+        truncated: IfTruncated,
+    ) -> Result<Option<Bytes>, ClusterError>;
     /// A page of an entity's versions after the oldest `skip`; `None` where there is no such entity.
     fn history(
         &self,

@@ -13,7 +13,7 @@ use kotoba_graph::{
     copy::{self, PageReply, PageRequest},
     history::{self, Usage, UsageScan},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
-    read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, Page, PageOf},
+    read::{self, Detail, EdgeEnds, EdgeRef, HistoryPage, IfTruncated, Page, PageOf},
     sample, snapshot,
     transaction::{Left, ReadScope},
     watch::{CacheLoad, CachedTable, CachingStore},
@@ -122,8 +122,13 @@ impl<S: GraphStore> LocalReads for StoredReads<S> {
         self.at_once(partition, |view| read::contains(view, self.group(partition), *cid))
     }
 
-    fn block(&self, partition: PartitionId, cid: &Cid) -> Result<Option<Bytes>, ClusterError> {
-        self.at_once(partition, |view| read::block(view, self.group(partition), *cid))
+    fn block(
+        &self,
+        partition: PartitionId,
+        cid: &Cid,
+        truncated: IfTruncated,
+    ) -> Result<Option<Bytes>, ClusterError> {
+        self.at_once(partition, |view| read::block_or(view, self.group(partition), *cid, truncated))
     }
 
     fn history(
@@ -450,7 +455,7 @@ mod tests {
             ("entity", &|reads| Ok(reads.entity(partition, &living)?.is_some())),
             ("generations", &|reads| Ok(reads.generations(partition, &[living])? == [1])),
             ("holds", &|reads| reads.holds(partition, &living)),
-            ("block", &|reads| Ok(reads.block(partition, &living)?.is_some())),
+            ("block", &|reads| Ok(reads.block(partition, &living, IfTruncated::Nothing)?.is_some())),
             ("one life", &|reads| Ok(reads.live(partition, &[(deleted, 1)])? == [false])),
             ("many lives", &|reads| Ok(reads.live(partition, &[(deleted, 1); 100])? == [false; 100])),
         ];

@@ -20,7 +20,7 @@ use kotoba_graph::{
     Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
     copy::{PageReply, PageRequest},
     mvcc::{Quota, ReadOp, ReadRequest, ReadResponse},
-    read::{Page, PageOf},
+    read::{IfTruncated, Page, PageOf},
     transaction::Left,
 };
 use kotoba_rpc::{
@@ -94,7 +94,7 @@ impl LocalReads for Living {
     fn holds(&self, _: PartitionId, _: &Cid) -> Result<bool, ClusterError> {
         Ok(false)
     }
-    fn block(&self, _: PartitionId, _: &Cid) -> Result<Option<Bytes>, ClusterError> {
+    fn block(&self, _: PartitionId, _: &Cid, _: IfTruncated) -> Result<Option<Bytes>, ClusterError> {
         Ok(None)
     }
     fn history(

@@ -14,7 +14,7 @@ use kotoba_consensus::{
     raft::{GroupId, Index, ReadMode},
 };
 use kotoba_db_cluster_proto::v1;
-use kotoba_graph::Kind;
+use kotoba_graph::{Kind, read::IfTruncated};
 use kotoba_node::{
     handle::{ReadUntil, calls::Call},
     reads::{
@@ -106,7 +106,8 @@ impl Services {
         request: v1::GetBlockRequest,
     ) -> Result<v1::GetBlockResponse, ClusterError> {
         let (cid, wanted) = (convert::cid(&request.cid)?, self.wanted(request.options)?);
-        let found = self.serving()?.reads.block(cid, wanted.context()).await?;
+        let truncated = if request.outline { IfTruncated::Outline } else { IfTruncated::Nothing };
+        let found = self.serving()?.reads.block(cid, truncated, wanted.context()).await?;
         Ok(v1::GetBlockResponse {
             found: found.is_some(),
             block: found.map(|found| found.value).unwrap_or_default(),

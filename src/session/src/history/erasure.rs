@@ -377,7 +377,8 @@ impl Transaction {
             }
             if !reach.held_by.is_empty() {
                 let description = format!(
-                    "These databases are a source or sibling, are still being copied, or have kept another version. Erase it there too: {}.",
+                    "These databases are a source or sibling, are still being copied, or have another current version: {}. \
+                     Erase the entity there too, or purge a database that is dropped.",
                     reach.held_by.join(", ")
                 );
                 self.warn("History.StillHeld", "Related databases still have an entity.", description);

@@ -87,6 +87,10 @@ impl Dates {
     pub(super) fn are_most(&self) -> bool {
         2 * self.count > self.sampled
     }
+
+    pub(super) fn are_half(&self) -> bool {
+        self.count > 0 && 2 * self.count == self.sampled
+    }
 }
 
 /// A text that is laid out like a date.

@@ -210,6 +210,7 @@ impl Survey {
                 let are_marks = has_few_words && is_mark(&other.1) && self.words.iter().all(is_mark);
                 ("number", other, are_measures || are_marks)
             }
+            (Some(other), _) if self.dates.are_half() => ("date", other, false),
             _ => return,
         };
         let mark = format!("--null {} if it marks a missing value", shell_word(other));

@@ -214,3 +214,9 @@ fn numbers_that_a_workbook_has_as_text_are_read_as_typed() {
     let graph = r#"1 {"id":1,"v":1.125} | 2 {"id":2,"v":1.5}"#;
     check("w.xlsx --column-type v:float --decimal comma", &file, graph, &[]);
 }
+
+#[test]
+fn a_column_that_is_half_dates_stays_text_with_a_notice() {
+    let graph = r#"1 {"id":1,"v":"2024-02-01"} | 2 {"id":2,"v":"2024-02-30"}"#;
+    check("t.csv", table(',', &["2024-02-01", "2024-02-30"]), graph, &["\"2024-02-30\" is no date"]);
+}

@@ -41,7 +41,7 @@ impl Solver<'_> {
     pub(super) fn run_sorted(&mut self, page: Page, statistics: Option<Statistics<'_>>) {
         let canonical = self.canonical_steps();
         let Some(steps) = self.cheaper_steps(&canonical, page.rows, statistics) else {
-            return self.run_lazily(canonical, page.bound);
+            return self.run_lazily(canonical, page.bound.as_ref());
         };
         let searches = self.searches().into_iter().flat_map(|(_, keys)| keys);
         let keys = canonical.into_iter().flat_map(|(_, keys)| keys).chain(searches).collect();
@@ -50,7 +50,7 @@ impl Solver<'_> {
         self.sort_each(first, keys, page.bound);
     }
 
-    fn run_lazily(&mut self, mut steps: Vec<SortedStep>, bound: Option<Expr>) {
+    fn run_lazily(&mut self, mut steps: Vec<SortedStep>, bound: Option<&Expr>) {
         let (searches_from, last) = (steps.len(), steps.len() + self.searches().len());
         steps.extend(self.searches());
         self.check_bound_nodes();
@@ -68,7 +68,7 @@ impl Solver<'_> {
                 let drops_rows = !(self.pattern.conditions.is_empty()
                     && self.pattern.subqueries.is_empty()
                     && self.rechecks.is_empty());
-                self.sort_each(first, keys, bound.clone().filter(|_| place + 1 == last && !drops_rows));
+                self.sort_each(first, keys, bound.filter(|_| place + 1 == last && !drops_rows).cloned());
             }
         }
         self.bind_paths();
