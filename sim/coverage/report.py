@@ -8,19 +8,19 @@ from pathlib import Path
 
 # Each stands for its file and its directory.
 MODULES = [
-    "src/txn/src",
-    "src/graph/src/guard",
-    "src/graph/src/index",
-    "src/graph/src/mvcc",
-    "src/graph/src/changes",
-    "src/graph/src/conflict",
-    "src/graph/src/read_set",
-    "src/graph/src/validation",
-    "src/graph/src/transaction",
-    "src/graph/src/watch",
-    "src/isolation/src",
-    "src/node/src/driver/read_admission",
-    "src/session/src",
+    "src/database/txn",
+    "src/database/graph/guard",
+    "src/database/graph/index",
+    "src/database/graph/mvcc",
+    "src/database/graph/changes",
+    "src/database/graph/conflict",
+    "src/database/graph/read_set",
+    "src/database/graph/validation",
+    "src/database/graph/transaction",
+    "src/database/graph/watch",
+    "src/database/isolation",
+    "src/shell/node/driver/read_admission",
+    "src/shell/session",
 ]
 
 Line = tuple[Path, int]
@@ -75,7 +75,7 @@ def main(uncovered: Path, traces: list[Path]) -> None:
     text = {file: file.read_text().split("\n") for file in sources().values()}
     uncovered.write_text("".join(f"{file}:{number}: {text[file][number - 1]}\n" for file, number in sorted(lines - covered)))
     if "madsim" not in engines:
-        print("src/node and src/session are not counted: only madsim compiles them", file=sys.stderr)
+        print("src/shell/node and src/shell/session are not counted: only madsim compiles them", file=sys.stderr)
     print(f"the {len(lines - covered)} uncovered lines are in {uncovered}", file=sys.stderr)
 
 

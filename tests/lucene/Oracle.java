@@ -17,7 +17,7 @@ import org.apache.lucene.search.*;
 import org.apache.lucene.store.ByteBuffersDirectory;
 
 /**
- * Prints random indexes and queries with Lucene's results, as lines of JSON for src/search/tests/lucene.rs. The arguments are a seed,
+ * Prints random indexes and queries with Lucene's results, as lines of JSON for src/shell/search/tests/lucene.rs. The arguments are a seed,
  * the count of indexes, and the documents in each. It avoids the differences that docs/guide/search.md lists.
  */
 public class Oracle {

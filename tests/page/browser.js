@@ -64,9 +64,9 @@ async function open(origin, options = {}) {
   await eventually(() => page.request.get(new URL("/livez", origin).href));
   if (process.env.FROM_DISK) {
     const file = (route) => route.request().url().split("/").pop();
-    await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/server/src/service/http/page/${file(route)}` }));
+    await page.route(/\.(js|css)$/, (route) => route.fulfill({ path: `src/shell/server/service/http/page/${file(route)}` }));
     // The node's own response has the content security policy.
-    const index = async (route) => route.fulfill({ response: await route.fetch(), path: "src/server/src/service/http/page/index.html" });
+    const index = async (route) => route.fulfill({ response: await route.fetch(), path: "src/shell/server/service/http/page/index.html" });
     await page.route(({ pathname }) => pathname === "/", index);
   }
   await page.goto(origin);

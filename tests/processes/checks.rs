@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// What `cargo metadata` says of a program with some 200 packages.
-const GRAPH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/src/demo/cargo_metadata.json");
+const GRAPH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/shell/cli/demo/cargo_metadata.json");
 const ASK: Duration = Duration::from_secs(10);
 
 impl Cluster {

@@ -6,7 +6,7 @@ import java.util.regex.Pattern;
 import java.util.regex.PatternSyntaxException;
 
 /**
- * Prints random patterns with Java's verdicts, for the tests in src/query/src/eval/regex. The arguments are a seed and a count:
+ * Prints random patterns with Java's verdicts, for the tests in src/database/query/eval/regex. The arguments are a seed and a count:
  *
  * <pre>java tests/regex/Oracle.java 1 600 > tests/regex/java.tsv    # with Java 17</pre>
  *

@@ -201,7 +201,7 @@ fn a_module_uses_only_what_lies_below_it() {
 #[test]
 fn the_consensus_crate_is_a_default_member() {
     let members = include_str!("../../Cargo.toml").lines().find(|line| line.starts_with("default-members"));
-    assert!(members.is_some_and(|line| line.contains("\"src/consensus\"")), "{members:?}");
+    assert!(members.is_some_and(|line| line.contains("\"src/engine/consensus\"")), "{members:?}");
 }
 
 /// `cargo vendor` and `cargo package` copy each crate on its own.
