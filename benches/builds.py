@@ -21,7 +21,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 # The second is its path in release 4e3137c6.
-EDITED = ["src/shell/session/commit/two_phase.rs", "src/node/txn/commit/two_phase.rs"]
+EDITED = ["src/shell/coordinator/commit/two_phase.rs", "src/node/txn/commit/two_phase.rs"]
 RELEASE_BUILD = "cargo build --release --locked"
 COLD_RUN = "cold `.ci/run`"
 Seconds = dict[str, float]

@@ -7,13 +7,13 @@ use kotoba_consensus::{
     multiraft::GroupMessage,
     raft::{Body, BootEpoch, GroupId, Message, ReplicaId},
 };
-use kotoba_db_cluster_proto::v1;
-use kotoba_rpc::wire::consensus::{self as wire, GroupMembers, InboundPayload, WireEntry};
 #[cfg(feature = "node")]
-pub use kotoba_session::fuzzing::{
+pub use kotoba_coordinator::fuzzing::{
     DecodedMessage, decode_call, decode_errand, decode_fragment_rows, decode_listings, decode_read_response,
     decode_terminations, decode_values, encode_values, recode_read_requests,
 };
+use kotoba_db_cluster_proto::v1;
+use kotoba_rpc::wire::consensus::{self as wire, GroupMembers, InboundPayload, WireEntry};
 use kotoba_storage::wal::EntryKind;
 
 /// A message of a peer as the core is given it, and the bytes it is about.

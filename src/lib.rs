@@ -13,6 +13,14 @@
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+/// What a node keeps on disk: the write-ahead log and, with the feature `graph`, the graph store.
+pub mod storage {
+    #[doc(inline)]
+    pub use kotoba_storage::{disk, wal};
+    #[cfg(feature = "graph")]
+    #[doc(inline)]
+    pub use kotoba_store::graph_store;
+}
 /// The clock, disk and network that a simulator gives to its nodes.
 #[cfg(all(feature = "node", madsim))]
 pub mod runtime {
@@ -27,8 +35,8 @@ pub mod watcher {
 #[cfg(madsim)]
 pub mod backup {
     pub use kotoba_archive::{CHECKPOINT, Catalog, Folder, Pending, Store};
+    pub use kotoba_coordinator::ArchiveConfig;
     pub use kotoba_node::backup::{Backup, FirstNode, Manifest, file_name, inspect, write_anchors};
-    pub use kotoba_session::ArchiveConfig;
 }
 /// Failpoints and trace events of a simulated node's transactions.
 #[cfg(madsim)]
@@ -56,6 +64,8 @@ pub use kotoba_cli as cli;
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use kotoba_client as client;
+#[doc(inline)]
+pub use kotoba_consensus::multiraft;
 /// The Raft core.
 ///
 /// Three replicas in one loop:
@@ -66,8 +76,6 @@ pub use kotoba_client as client;
 ///
 #[doc(inline)]
 pub use kotoba_consensus::raft;
-#[doc(inline)]
-pub use kotoba_consensus::{multiraft, placement};
 #[cfg(feature = "node")]
 #[doc(inline)]
 pub use kotoba_error as error;
@@ -84,6 +92,9 @@ pub use kotoba_graph as graph;
 ///
 #[doc(inline)]
 pub use kotoba_host as host;
+#[cfg(feature = "graph")]
+#[doc(inline)]
+pub use kotoba_placement as placement;
 #[cfg(feature = "query")]
 #[doc(inline)]
 pub use kotoba_query as query;
@@ -105,9 +116,8 @@ pub use kotoba_rpc::{
 pub use kotoba_server::api;
 #[doc(inline)]
 pub use kotoba_service as service;
-#[doc(inline)]
-pub use kotoba_storage as storage;
 // Public for the simulator. Its interface may still change.
+#[cfg(feature = "graph")]
 #[doc(hidden)]
 pub use kotoba_txn as txn;
 

@@ -20,7 +20,7 @@ MODULES = [
     "src/database/graph/watch",
     "src/database/isolation",
     "src/shell/node/driver/read_admission",
-    "src/shell/session",
+    "src/shell/coordinator",
 ]
 
 Line = tuple[Path, int]
@@ -75,7 +75,7 @@ def main(uncovered: Path, traces: list[Path]) -> None:
     text = {file: file.read_text().split("\n") for file in sources().values()}
     uncovered.write_text("".join(f"{file}:{number}: {text[file][number - 1]}\n" for file, number in sorted(lines - covered)))
     if "madsim" not in engines:
-        print("src/shell/node and src/shell/session are not counted: only madsim compiles them", file=sys.stderr)
+        print("src/shell/node and src/shell/coordinator are not counted: only madsim compiles them", file=sys.stderr)
     print(f"the {len(lines - covered)} uncovered lines are in {uncovered}", file=sys.stderr)
 
 

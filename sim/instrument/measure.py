@@ -44,16 +44,16 @@ class Scope:
 
 WHOLE_PROGRAM = "--layer node --machine transactions"
 SCOPES = [
-    Scope("consensus", "consensus", "raft multiraft", "--layer raft"),
-    Scope("log", "storage", "wal", "--layer log"),
-    Scope("host", "host", ".", "--layer host"),
-    Scope("transactions", "txn", ".", "--layer transactions"),
-    Scope("transactions", "graph", "changes conflict feed guard index mvcc read_set transaction validation watch", "--layer transactions"),
-    Scope("transactions", "node", "driver/fences driver/read_admission", WHOLE_PROGRAM),
-    Scope("transactions", "session", "closed commit contention locks projection read read_only schema timestamp", WHOLE_PROGRAM),
-    Scope("transactions", "isolation", ".", "--layer node"),
-    Scope("history", "graph", "history", "--layer transactions"),
-    Scope("history", "session", "history", WHOLE_PROGRAM),
+    Scope("consensus", "engine/consensus", "raft multiraft", "--layer raft"),
+    Scope("log", "engine/storage", "wal", "--layer log"),
+    Scope("host", "engine/host", ".", "--layer host"),
+    Scope("transactions", "database/txn", ".", "--layer transactions"),
+    Scope("transactions", "database/graph", "changes conflict feed guard index mvcc read_set transaction validation watch", "--layer transactions"),
+    Scope("transactions", "shell/node", "driver/fences driver/read_admission", WHOLE_PROGRAM),
+    Scope("transactions", "shell/coordinator", "closed commit contention locks projection read read_only schema timestamp", WHOLE_PROGRAM),
+    Scope("transactions", "database/isolation", ".", "--layer node"),
+    Scope("history", "database/graph", "history", "--layer transactions"),
+    Scope("history", "shell/coordinator", "history", WHOLE_PROGRAM),
 ]
 # Tests, assertions, and what only the model checker uses.
 EXCLUDED = ("tests", "invariants.rs", "abstraction.rs")
@@ -117,7 +117,7 @@ class Mutant:
 def files_of(scope: Scope) -> list[str]:
     files: list[Path] = []
     for module in scope.modules.split():
-        path = Path("src", scope.crate, "src", module)
+        path = Path("src", scope.crate, module)
         found = [*Path().glob(f"{path}.rs"), *path.rglob("*.rs")]
         if not found:
             sys.exit(f"{path} does not exist; next: update SCOPES in {__file__}")
@@ -131,7 +131,7 @@ def instrument() -> list[Site]:
     scopes = {file: scope for scope in SCOPES for file in files_of(scope)}
     with tempfile.TemporaryDirectory() as scratch:
         for crate in {scope.crate for scope in SCOPES}:
-            shutil.copytree(Path("src", crate, "src"), Path(scratch, "src", crate, "src"))
+            shutil.copytree(Path("src", crate), Path(scratch, "src", crate))
         table = subprocess.check_output([ROOT / OUT / "tool/debug/kotoba-instrument", *scopes], cwd=scratch, text=True)
         for file in filter(Path.is_file, Path(scratch).rglob("*")):
             copy = OUT / "source" / file.relative_to(scratch)

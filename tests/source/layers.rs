@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
@@ -154,22 +154,37 @@ fn files(directory: &Path, module: &[String], into: &mut Vec<(String, Vec<String
     }
 }
 
+/// The folders of `src/`, from the bottom up.
+const GROUPS: [&str; 3] = ["engine", "database", "shell"];
+
+/// Every crate's directory and the index of its group, by its name.
+fn crates() -> BTreeMap<String, (PathBuf, usize)> {
+    let mut crates = BTreeMap::new();
+    for (level, group) in GROUPS.iter().enumerate() {
+        let group = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(group);
+        for entry in fs::read_dir(group).expect("the sources").map(|entry| entry.expect("readable")) {
+            if entry.path().join("Cargo.toml").exists() {
+                crates.insert(entry.file_name().to_string_lossy().into_owned(), (entry.path(), level));
+            }
+        }
+    }
+    crates
+}
+
 #[test]
 fn a_crate_depends_only_on_what_lies_below_it() {
-    let mut crates = table("| crate |");
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("the sources") {
-        let entry = entry.expect("readable");
-        let Ok(manifest) = fs::read_to_string(entry.path().join("Cargo.toml")) else { continue };
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let allowed =
-            crates.remove(&name).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for `{name}`"));
+    let (mut rows, crates) = (table("| crate |"), crates());
+    for (name, (directory, level)) in &crates {
+        let manifest = fs::read_to_string(directory.join("Cargo.toml")).expect("a manifest");
+        let allowed = rows.remove(name).unwrap_or_else(|| panic!("ARCHITECTURE.md has no row for `{name}`"));
         for used in manifest.lines().filter_map(|line| line.strip_prefix("kotoba-")?.split([' ', '.']).next())
         {
             let used = if used == "db-cluster-proto" { "rpc" } else { used };
             assert!(allowed.contains(used), "by ARCHITECTURE.md, `{name}` may not use `{used}`");
+            assert!(crates[used].1 <= *level, "`{used}` is not below src/{}", GROUPS[*level]);
         }
     }
-    assert!(crates.is_empty(), "these crates do not exist: {:?}", crates.keys());
+    assert!(rows.is_empty(), "these crates do not exist: {:?}", rows.keys());
 }
 
 #[test]
@@ -178,7 +193,7 @@ fn a_module_uses_only_what_lies_below_it() {
     let mut wrong = Vec::new();
     for krate in BTreeSet::from_iter(modules.keys().filter_map(|name| name.split('/').next())) {
         let mut all = Vec::new();
-        files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(krate).join("src"), &[], &mut all);
+        files(&crates()[krate].0, &[], &mut all);
         for (file, module) in all.into_iter().filter(|(_, module)| module != &["lib"]) {
             let Some(allowed) = modules.get(&format!("{krate}/{}", module[0])) else {
                 wrong.push(format!("{file}: no row of the table is for it"));

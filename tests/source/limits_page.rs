@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 const SOURCES: [&str; 2] =
-    [include_str!("../../src/engine/base/limits.rs"), include_str!("../../src/engine/consensus/placement/mod.rs")];
+    [include_str!("../../src/engine/base/limits.rs"), include_str!("../../src/database/placement/lib.rs")];
 const PAGE: &str = include_str!("../../docs/reference/limits.md");
 
 /// The value of a constant as the sources write it: a number, a shifted number, or seconds.

@@ -112,11 +112,11 @@ const UNOPTIMISED: [&str; 8] =
 
 /// The crates that take longest to optimise.
 const LARGEST: [&str; 4] =
-    ["kotoba-db-cluster-query", "kotoba-db-cluster-session", "kotoba-db-cluster-server", "kotoba-sim"];
+    ["kotoba-db-cluster-query", "kotoba-db-cluster-coordinator", "kotoba-db-cluster-server", "kotoba-sim"];
 
 /// The crates that change most often and finish last. They are compiled incrementally, and on all cores.
 const INCREMENTAL: [&str; 4] =
-    ["kotoba-db-cluster-node", "kotoba-db-cluster-session", "kotoba-db-cluster-server", "kotoba-sim"];
+    ["kotoba-db-cluster-node", "kotoba-db-cluster-coordinator", "kotoba-db-cluster-server", "kotoba-sim"];
 
 /// Cargo's options for [`INCREMENTAL`]. Without incremental compilation, several codegen units would only repeat inlined code.
 fn incremental_options() -> Vec<String> {

@@ -7,7 +7,7 @@
 //! | module | role |
 //! |---|---|
 //! | `workload` | generates transactions of rows or of Cypher, single operations and constraints |
-//! | `node` | drives proposals, reads, commits and lock cleanup, like `src/shell/session` |
+//! | `node` | drives proposals, reads, commits and lock cleanup, like `src/shell/coordinator` |
 //! | `cluster` | logs, replicas and the timestamp oracle |
 //! | `faults` | leader changes, outages, restarts and duplicates |
 //! | `checker` | replays the `history` serially on a reference graph |

@@ -15,7 +15,7 @@ mod storage;
 use std::fmt;
 
 pub use code::{Effect, ErrorCode, ExitStatus, GrpcCode, Retry};
-use kotoba_consensus::placement::{GenesisError, MetaRefusal, NodeId, RingError, manager::PlacementError};
+use kotoba_placement::{GenesisError, MetaRefusal, NodeId, RingError, manager::PlacementError};
 #[doc(hidden)]
 pub use statement::{
     CONFLICT, DATABASE_NOT_FOUND, DISKS_FULL, TOO_STALE, UNAVAILABLE, UNKNOWN_OUTCOME, of_statement,

@@ -2,10 +2,8 @@
 
 use std::io::{self, ErrorKind};
 
-use kotoba_storage::{
-    graph_store::StoreError,
-    wal::{DiskError, LockError, OpenError, WriteError},
-};
+use kotoba_storage::wal::{DiskError, LockError, OpenError, WriteError};
+use kotoba_store::graph_store::StoreError;
 
 use super::{ClusterError, ErrorCode};
 

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
 use super::{

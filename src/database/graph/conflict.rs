@@ -13,7 +13,7 @@
 //! identity.
 
 use bytes::Bytes;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{ConflictKey, Predicate, WriteKeys};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 use kotoba_txn::Timestamp;
 
 use crate::{

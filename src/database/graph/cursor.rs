@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, ops::ControlFlow};
 
 use bytes::Bytes;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 /// Rows of the first read. Each further one doubles that, so a short page does not pay for a long read-ahead.
 const ROWS_FIRST: usize = 16;

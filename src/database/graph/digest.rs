@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 
 use bytes::BufMut as _;
 use kotoba_consensus::raft::{GroupId, Position};
-use kotoba_storage::graph_store::{Batch, GraphStore, ReadView, StoreError};
+use kotoba_store::graph_store::{Batch, GraphStore, ReadView, StoreError};
 
 use crate::{
     Cid, content,

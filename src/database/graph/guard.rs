@@ -6,7 +6,8 @@
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_placement::GroupIdExt as _;
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 use kotoba_txn::{self as txn, Outcome};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use kotoba_base::hashed::HashSet;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Outcome;
 
 use crate::{

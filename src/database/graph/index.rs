@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::KeyRange;
+use kotoba_store::graph_store::KeyRange;
 use kotoba_txn::Timestamp;
 
 use crate::{

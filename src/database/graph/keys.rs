@@ -5,7 +5,7 @@
 //! | `2c` keyed | XXH3 of the key (u64), identity |
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, Known, StoreError};
+use kotoba_store::graph_store::{Batch, GraphStore, KeyRange, Known, StoreError};
 
 use crate::{
     Cid, NodeBlock,

@@ -6,7 +6,8 @@
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_placement::GroupIdExt as _;
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 
 use crate::{
     content, released,

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
 use super::{

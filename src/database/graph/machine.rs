@@ -11,7 +11,8 @@ use bytes::Bytes;
 pub use kotoba_base::limits::ENTITY_BYTES_MAX;
 use kotoba_base::{hashed::HashSet, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
+use kotoba_placement::GroupIdExt as _;
+use kotoba_store::graph_store::{Batch, GraphStore, StoreError, clear_prefix};
 use kotoba_txn::{self as txn, Attempt, Timestamp};
 use serde::de::DeserializeOwned;
 

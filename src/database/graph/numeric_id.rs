@@ -22,8 +22,9 @@ use std::{
 use bytes::Bytes;
 use data_encoding::{Encoding, Specification};
 use kotoba_base::{level::FeatureLevel, limits::PARTITIONS_MAX};
-use kotoba_consensus::{placement::PartitionId, raft::GroupId};
-use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, Known, Order, ReadView, StoreError};
+use kotoba_consensus::raft::GroupId;
+use kotoba_placement::{GroupIdExt as _, PartitionId};
+use kotoba_store::graph_store::{Batch, GraphStore, KeyRange, Known, Order, ReadView, StoreError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ENTITY_BYTES_MAX};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Rows as _;
 
 use crate::{

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use hashbrown::HashTable;
-use kotoba_storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{digest::row_sum, rows, stored::Rows};
@@ -300,7 +300,7 @@ impl Rows for Overlay<'_> {
 
 #[cfg(test)]
 mod tests {
-    use kotoba_storage::graph_store::{GraphStore as _, MemoryStore};
+    use kotoba_store::graph_store::{GraphStore as _, MemoryStore};
     use proptest::{collection::vec, prelude::*};
 
     use super::*;

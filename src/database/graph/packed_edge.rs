@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

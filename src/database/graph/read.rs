@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::LABEL_BYTES_MAX};
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 use crate::{
     Block, Cid, EdgeBlock, Generation, Kind, Marks, NodeBlock, Properties, Value,

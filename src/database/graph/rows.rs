@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use bytes::{BufMut, Bytes};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{Batch, Known, ReadView, StoreError};
+use kotoba_store::graph_store::{Batch, Known, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
 use crate::{Cid, EdgeBlock, Generation, Kind, block::is_initial_version, commit::Stamp, packed_edge};

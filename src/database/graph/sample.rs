@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 use super::{
     Kind, index,

@@ -5,8 +5,9 @@
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{placement::database::SealEpoch, raft::GroupId};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_consensus::raft::GroupId;
+use kotoba_placement::{GroupIdExt as _, database::SealEpoch};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::{self as txn, Outcome, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -21,7 +21,7 @@ use kotoba_consensus::{
     raft::{GroupId, Index},
     session::{Lookup, RequestWindow},
 };
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 
 use crate::{
     command::{Fingerprint, RequestId},

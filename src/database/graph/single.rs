@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -17,7 +17,8 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{Batch, GraphStore, ReadView, StoreError};
+use kotoba_placement::GroupIdExt as _;
+use kotoba_store::graph_store::{Batch, GraphStore, ReadView, StoreError};
 
 use crate::{
     content,

@@ -7,7 +7,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 use bytes::Bytes;
 use kotoba_base::limits::LABEL_BYTES_MAX;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{Batch, KeyRange, Known, Order, ReadView, StoreError};
 
 use crate::{
     Block, Cid, Generation, Kind,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{
+use kotoba_store::graph_store::{
     Batch, GraphStore, KeyRange, MemoryStore, Order, ReadView, StoreError, Visitor,
 };
 

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index, Position, Term};
-use kotoba_storage::graph_store::{GraphStore, MemoryStore};
+use kotoba_store::graph_store::{GraphStore, MemoryStore};
 use proptest::prelude::*;
 
 use super::{testing::*, *};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 use kotoba_txn::{Holder, ReadKeys, Timestamp, Validity};
 use serde::{Deserialize, Serialize};
 

@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::{
     conflict,
     mvcc::{Identity, ReadOp, ReadResponse},
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::{Benefit, BoxFuture, Index, IndexKey, Monitor, Pool, SearchIndex, search::SearchView};
 use kotoba_txn::{Attempt, PropertySet, Timestamp};
 

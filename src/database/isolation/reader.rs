@@ -3,12 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use kotoba_base::hashed::HashMap;
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, GroupMap, Index},
-};
+use kotoba_consensus::raft::{GroupId, GroupMap, Index};
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::mvcc::{ReadOp, ReadResponse, Until};
+use kotoba_placement::PartitionId;
 use kotoba_txn::{
     Attempt, Decision, Holder, LeaderWindow, LockAction, LockResolver, Reader, Record, Timestamp,
 };

@@ -1,8 +1,9 @@
 //! Ends the transactions of other coordinators, which may be dead. Each step is idempotent.
 
-use kotoba_consensus::{placement::PartitionId, raft::GroupId};
+use kotoba_consensus::raft::GroupId;
 use kotoba_error::ClusterError;
 use kotoba_graph::transaction::Entry;
+use kotoba_placement::PartitionId;
 use kotoba_txn::{Attempt, Holder, Outcome, Timestamp};
 
 use crate::reader::partition_of;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
+use kotoba_placement::PartitionId;
 use kotoba_query::{Benefit, Failure, Projection, Statement};
 use kotoba_txn::{Attempt, PropertySet, Timestamp};
 

@@ -184,7 +184,10 @@ mod tests {
     fn every_mutant_has_a_place_and_a_name_of_its_own() {
         let mut sources = String::new();
         for directory in ["src", "sim/src/transactions"] {
-            read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(directory), &mut sources);
+            read_sources(
+                &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(directory),
+                &mut sources,
+            );
         }
         let mut names = BTreeSet::new();
         for mutant in Mutant::ALL {

@@ -1,5 +1,4 @@
-//! Raft for one group and for many, and the placement of their replicas, as pure state machines. It must not use a clock,
-//! randomness, a file, a socket or a thread.
+//! Raft for one group and for many, as pure state machines. They must not use a clock, randomness, a file, a socket or a thread.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 
@@ -10,6 +9,5 @@ extern crate kotoba_base;
 extern crate std;
 
 pub mod multiraft;
-pub mod placement;
 pub mod raft;
 pub mod session;

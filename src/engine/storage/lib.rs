@@ -1,5 +1,4 @@
-//! What a node keeps on its disk, behind small traits: the write-ahead log of all its groups, and the graph store. It must
-//! not interpret a command or a row.
+//! The write-ahead log that all groups of a node share, and the disk under it. It must not interpret a command.
 //!
 //! The log's byte format, recovery and writer are pure and reach the disk through a trait; with the
 //! feature `disk` there is a disk of files and a lock on the data directory, with `node` a thread that writes.
@@ -13,15 +12,4 @@ extern crate kotoba_base;
 extern crate std;
 
 pub mod disk;
-#[cfg(feature = "graph")]
-pub mod graph_store;
-#[cfg(feature = "graph")]
-#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "the tables use the rest"))]
-#[doc(hidden)]
-pub mod shared_map;
-#[cfg(feature = "node")]
-#[doc(hidden)]
-pub mod sort;
-#[cfg(feature = "node")]
-pub(crate) mod tables;
 pub mod wal;

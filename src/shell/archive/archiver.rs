@@ -8,13 +8,13 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use kotoba_consensus::placement::{PartitionId, Register};
 use kotoba_graph::{
     Cid,
     archive::{Record, Selection},
     copy::Page,
     history::Retention,
 };
+use kotoba_placement::{PartitionId, Register};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 

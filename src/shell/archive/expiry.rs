@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use kotoba_consensus::placement::TimeAnchors;
+use kotoba_placement::TimeAnchors;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Timestamp;
 

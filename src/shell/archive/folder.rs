@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, sync::Arc};
 
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_placement::database::DatabaseId;
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use kotoba_consensus::placement::{
+use kotoba_placement::{
     Registers, TimeAnchors,
     database::{DatabaseId, DatabaseOptions},
 };

@@ -15,7 +15,7 @@ use kotoba_graph::{
 };
 use kotoba_node::backup::{BackupWriter, SavedPartition, Shape};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_storage::sort::{SortLimits, Sorted, Sorter};
+use kotoba_store::sort::{SortLimits, Sorted, Sorter};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

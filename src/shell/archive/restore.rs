@@ -3,12 +3,12 @@
 use std::{ops::Range, path::Path};
 
 use futures_util::future::try_join_all;
-use kotoba_consensus::placement::{Register, database::DatabaseId};
 use kotoba_graph::history::Retention;
 use kotoba_node::{
     backup::{Manifest, rewind_schema, write_anchors},
     users::Accounts,
 };
+use kotoba_placement::{Register, database::DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 

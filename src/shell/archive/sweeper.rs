@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_placement::database::DatabaseId;
 use kotoba_rpc::error::ClusterError;
 
 use crate::{Catalog, Cutoff, Folder, Source, Tick, format::Tombstone};

@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::placement::{PartitionId, Register, TimeAnchors, database::DatabaseId};
 use kotoba_graph::{Cid, NodeBlock, archive::Selection, copy::Page};
+use kotoba_placement::{PartitionId, Register, TimeAnchors, database::DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 

@@ -12,15 +12,15 @@ use std::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_base::level::FeatureLevel;
 use kotoba_client::{Client, routes::address_of, v1};
-use kotoba_consensus::placement::{PartitionId, Register, Registers};
+use kotoba_coordinator::history::point_in_time::PointInTime;
 use kotoba_node::backup::{
     MANIFEST, Manifest, SavedPartition, Unfinished, check_retained, erasure_notice, file_name, inspect,
     unwritable, write_anchors,
 };
+use kotoba_placement::{PartitionId, Register, Registers};
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, tasks};
-use kotoba_session::history::point_in_time::PointInTime;
 use kotoba_txn::Timestamp;
 use serde_json::json;
 use tokio::{

@@ -8,8 +8,8 @@ use std::{
 
 use hdrhistogram::Histogram;
 use kotoba_client::{Client, Completion, Job, Pipeline, PipelineOptions, ReadFrom, v1};
-use kotoba_consensus::placement::{PartitionId, partition_of};
 use kotoba_graph::{Properties, Value};
+use kotoba_placement::{PartitionId, partition_of};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::tasks::JoinSet;
 use serde_json::json;

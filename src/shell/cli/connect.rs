@@ -3,8 +3,8 @@
 use std::{env, path::PathBuf, time::Duration};
 
 use kotoba_client::{Client, ClientOptions};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Cid;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::config::TlsConfig,

@@ -2,7 +2,7 @@
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_client::Client;
-use kotoba_consensus::placement::database::DatabaseOptions;
+use kotoba_placement::database::DatabaseOptions;
 use kotoba_query::{Map, Value};
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};

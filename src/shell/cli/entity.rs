@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use kotoba_client::{Client, ReadFrom, Receipt, v1};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{Block, Change, Kind, Marks};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::Staleness,
@@ -114,8 +114,7 @@ pub(super) async fn marks_of(
         return Ok(Marks::default());
     }
     let node = super::connect::cid(&entity.cid)?.to_bytes();
-    let partition =
-        client.partition_count().map(|count| kotoba_consensus::placement::partition_of(&node, count));
+    let partition = client.partition_count().map(|count| kotoba_placement::partition_of(&node, count));
     let block = client.block(&entity.version, ReadFrom { partition, ..from }).await?;
     Ok(block
         .and_then(|block| Block::decode_with_marks(&block).ok())

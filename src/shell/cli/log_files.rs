@@ -10,8 +10,8 @@ use std::{
 };
 
 use clap::Args;
-use kotoba_consensus::placement::NodeId;
 use kotoba_node::backup::unwritable;
+use kotoba_placement::NodeId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::thread::{self, Inbox, Outbox, Thread};
 use kotoba_server::service::audit::{LineBuffer, Logs};

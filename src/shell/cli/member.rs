@@ -6,7 +6,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use kotoba_client::{Client, routes, v1};
-use kotoba_consensus::placement::PartitionId;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::{Value as Json, json};
 use tokio::time::sleep;

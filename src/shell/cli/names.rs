@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, ReadFrom};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Kind;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::connect::cid;

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use kotoba_placement::GroupIdExt as _;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::Value as Json;
 

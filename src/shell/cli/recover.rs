@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use kotoba_consensus::placement::database::DEFAULT_NAME;
 use kotoba_node::backup::recover::{self, Plan};
+use kotoba_placement::database::DEFAULT_NAME;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::{args::RecoverCommand, output, progress::Progress};

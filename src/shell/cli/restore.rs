@@ -6,20 +6,20 @@ use std::{
     process::ExitCode,
 };
 
-use kotoba_consensus::placement::{
-    Register,
-    database::{DEFAULT_NAME, DatabaseId},
-};
+use kotoba_coordinator::history::point_in_time::{PointInTime, snapshot_of};
 use kotoba_graph::bulk::HistoryDigest;
 use kotoba_node::{
     backup::{Backup, FirstNode, Manifest, Repartitioning, Unfinished, read_anchors, unwritable},
     data_dir::identity,
     users::Accounts,
 };
+use kotoba_placement::{
+    Register,
+    database::{DEFAULT_NAME, DatabaseId},
+};
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_server::start::RunningNode;
-use kotoba_session::history::point_in_time::{PointInTime, snapshot_of};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -2,16 +2,16 @@
 
 use std::{net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
 
-use kotoba_consensus::placement::database::{DatabaseId, DatabaseOptions, LayoutId};
+use kotoba_coordinator::Databases;
 use kotoba_node::{
     backup::{Backup, Manifest},
     launch::default_loader,
     reads::remote::blocking,
     users::{Accounts, Change, Login},
 };
+use kotoba_placement::database::{DatabaseId, DatabaseOptions, LayoutId};
 use kotoba_rpc::error::ClusterError;
 use kotoba_server::start::{self, NodeConfig, RunningNode};
-use kotoba_session::Databases;
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{progress::Count, settings::Settings};

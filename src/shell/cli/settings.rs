@@ -11,7 +11,7 @@ use std::{
 
 use clap::ValueEnum;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::NodeId;
+use kotoba_placement::NodeId;
 use kotoba_rpc::types::settings::{Setting, parse_rebuild_delay};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

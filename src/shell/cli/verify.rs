@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kotoba_client::{Client, v1};
-use kotoba_consensus::placement::PartitionId;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode, ExitStatus};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};

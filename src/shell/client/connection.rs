@@ -11,9 +11,9 @@ use std::{
 };
 
 use kotoba_base::limits::CLIENT_ID_BYTES_MAX;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Change, Marks};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode},
     net::{

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_db_cluster_proto::v1::copy_service_client::CopyServiceClient;
+use kotoba_placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_rpc::{
     error::ClusterError,
     net::{

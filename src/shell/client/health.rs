@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{error::ClusterError, wire::errors::UNFIT_KEY};
 use tokio::time::Instant;
 use tonic::Response;

@@ -51,12 +51,12 @@ impl Client {
     }
 
     #[doc(hidden)]
-    pub async fn anchors(&self) -> Result<kotoba_consensus::placement::TimeAnchors, ClusterError> {
+    pub async fn anchors(&self) -> Result<kotoba_placement::TimeAnchors, ClusterError> {
         let address = self.serving_node().await?;
         let mut service = self.shared.channels.history(&address)?;
         let anchors =
             self.once(Purpose::Read, &address, service.get_anchors(v1::GetAnchorsRequest {})).await?.anchors;
-        let anchor = |v1::TimeAnchor { timestamp, unix_micros }| kotoba_consensus::placement::TimeAnchor {
+        let anchor = |v1::TimeAnchor { timestamp, unix_micros }| kotoba_placement::TimeAnchor {
             timestamp,
             unix_micros,
         };

@@ -1,7 +1,7 @@
 //! The cluster's members. Each request says how things shall be, so it may be repeated at will.
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
 
 use super::{channels::Service, connection::Client};

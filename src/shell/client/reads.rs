@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
+use kotoba_consensus::raft::ReadMode;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Kind;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::ClusterError,
     types::SessionToken,

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::PartitionId;
 use tokio::time::Instant;
 
 use super::health::{Health, PROBE_INTERVAL};

@@ -6,21 +6,17 @@ use std::{path::Path, sync::Arc};
 
 use futures_util::future::join;
 use kotoba_base::InsertAll as _;
-use kotoba_consensus::{
-    self,
-    placement::{Incarnation, MetaGroup, MetaState, health::Detector},
-};
+use kotoba_consensus::{self};
 use kotoba_graph::watch::CachingStore;
 use kotoba_host::replicas::ReplicaSet;
+use kotoba_placement::{Incarnation, MetaGroup, MetaState, health::Detector};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, credentials::Signature, secret::ClusterSecret, tls::Tls},
     types::{MembershipConfig, StoreTuning, Tuning},
 };
-use kotoba_storage::{
-    graph_store::{GraphStore, StoreError},
-    wal::{LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter},
-};
+use kotoba_storage::wal::{LogId, LogIndex, LogReader, OsDisk, Recovery, WalHandle, WalOptions, WalWriter};
+use kotoba_store::graph_store::{GraphStore, StoreError};
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::{

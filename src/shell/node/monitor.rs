@@ -7,12 +7,10 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{
-        Duty, MetaState,
-        health::{Detector, DiskSample, Measurements, Probe, TICK},
-    },
-    raft::{GroupId, PeerId},
+use kotoba_consensus::raft::{GroupId, PeerId};
+use kotoba_placement::{
+    Duty, MetaState,
+    health::{Detector, DiskSample, Measurements, Probe, TICK},
 };
 use kotoba_rpc::{
     net::channels::Channels,

@@ -13,7 +13,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{Incarnation, NodeId};
+use kotoba_coordinator::{ArchiveConfig, Databases, TransactionManager, supervision::budget::Budget};
 use kotoba_node::{
     bootstrap::{self, Connector, Outcome, Plan, standalone},
     data_dir::{
@@ -27,6 +27,7 @@ use kotoba_node::{
     queue::{Pace, Queue, QueueSettings},
     writes::OwnSession,
 };
+use kotoba_placement::{Incarnation, NodeId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{
@@ -39,7 +40,6 @@ use kotoba_rpc::{
     types::{ClusterConfig, MembershipConfig, ReplicationConfig, ResourceLimits, TlsConfig, Tuning},
 };
 use kotoba_runtime::{fs, scheduler::Scheduler, tasks};
-use kotoba_session::{ArchiveConfig, Databases, TransactionManager, supervision::budget::Budget};
 use kotoba_storage::wal::{DataDirLock, LogId};
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
 use tonic::service::RoutesBuilder;
@@ -497,8 +497,8 @@ impl BringUp {
         // In a cluster one CPU is left to replication.
         let scheduler = Scheduler::new(budget.threads, usize::from(!self.config.peers.is_empty()));
         #[cfg(not(madsim))]
-        let files = kotoba_session::StatementFiles {
-            temporary: Some(Arc::new(kotoba_session::statement::spill::SpillDirectory::new(
+        let files = kotoba_coordinator::StatementFiles {
+            temporary: Some(Arc::new(kotoba_coordinator::statement::spill::SpillDirectory::new(
                 self.config.data_dir.clone(),
                 tuning.log.disk_reserve_bytes,
                 budget.spill_bytes(),
@@ -506,7 +506,7 @@ impl BringUp {
             csv: Some(Arc::new(super::load_csv::AllowedSources::new(&self.config.limits))),
         };
         #[cfg(madsim)]
-        let files = kotoba_session::StatementFiles::default();
+        let files = kotoba_coordinator::StatementFiles::default();
         let data_dir = cfg!(not(madsim)).then(|| kotoba_search::IndexDirectory {
             path: self.config.data_dir.clone(),
             reserve_bytes: tuning.log.disk_reserve_bytes,

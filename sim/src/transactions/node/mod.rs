@@ -1,4 +1,4 @@
-//! Carries out what the production state machines ask for, on the simulated cluster. A real node does that in `src/shell/session`.
+//! Carries out what the production state machines ask for, on the simulated cluster. A real node does that in `src/shell/coordinator`.
 
 mod admission;
 pub(super) mod commit;

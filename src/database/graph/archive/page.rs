@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

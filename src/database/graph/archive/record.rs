@@ -1,6 +1,6 @@
 //! The records of an archive. They do not depend on partitions.
 
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! A digest of a graph's history that does not depend on its partitions.
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 
 use super::{Item, item::node_of, scan_items};
 use crate::{Cid, content};

@@ -2,7 +2,7 @@
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 
 use crate::{

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io::Read, ops::ControlFlow};
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 
 use crate::{
     Applied, content,

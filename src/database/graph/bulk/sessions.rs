@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use kotoba_base::limits::SESSION_OUTCOMES_MAX;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 
 use super::Item;
 use crate::{

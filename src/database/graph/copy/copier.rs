@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kotoba_consensus::placement::{
+use kotoba_placement::{
     PartitionId,
     database::{Checkpoint, CopyJob, CopySource, LayoutId, SealEpoch},
 };

@@ -5,11 +5,9 @@
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::database::SealEpoch,
-    raft::{GroupId, Index, Position},
-};
-use kotoba_storage::graph_store::{Batch, GraphStore, StoreError};
+use kotoba_consensus::raft::{GroupId, Index, Position};
+use kotoba_placement::database::SealEpoch;
+use kotoba_store::graph_store::{Batch, GraphStore, StoreError};
 use kotoba_txn::{Outcome, Timestamp};
 
 use super::Record;

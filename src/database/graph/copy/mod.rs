@@ -16,8 +16,8 @@ mod pin;
 mod record;
 
 use bytes::Bytes;
-use kotoba_consensus::placement::database::LayoutId;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_placement::database::LayoutId;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{Outcome, Timestamp};
 use serde::{Deserialize, Serialize};
 

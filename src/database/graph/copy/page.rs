@@ -2,11 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use kotoba_consensus::{
-    placement::database::{LayoutId, SealEpoch},
-    raft::{GroupId, Index},
-};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_placement::database::{LayoutId, SealEpoch};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{Holder, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kotoba_consensus::{placement::database::LayoutId, raft::GroupId};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_consensus::raft::GroupId;
+use kotoba_placement::database::LayoutId;
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kotoba_consensus::{
-    placement::{PartitionId, partition_of},
-    raft::Index,
-};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_consensus::raft::Index;
+use kotoba_placement::{PartitionId, partition_of};
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

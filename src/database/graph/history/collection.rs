@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{self as txn, Outcome, Timestamp};
 
 use super::{Horizon, Sweep};

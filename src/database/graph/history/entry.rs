@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{Outcome, Timestamp};
 use serde::{Deserialize, Serialize};
 

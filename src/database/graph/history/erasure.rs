@@ -3,7 +3,7 @@
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Outcome;
 
 use crate::{

@@ -8,8 +8,9 @@ use std::{
     collections::{BTreeSet, BinaryHeap, VecDeque},
 };
 
-use kotoba_consensus::{placement::database::LayoutId, raft::GroupId};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_consensus::raft::GroupId;
+use kotoba_placement::{GroupIdExt as _, database::LayoutId};
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! How far a partition's history reaches back. The row is replicated state, and absent until something is collected or erased.
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@
 //! *incarnation* of its relationship: it has the same endpoints and type, and its key carries the same *lineage* as a numeric id.
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 
 use crate::{
     Cid,

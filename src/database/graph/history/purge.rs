@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 use kotoba_txn::{Outcome, Timestamp};
 
 use super::{HistoryEntry, Horizon};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_consensus::placement::TimeAnchors;
+use kotoba_placement::TimeAnchors;
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 
 use crate::{
     block_contents::BlockContents,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::{KeyRange, StoreError};
+use kotoba_store::graph_store::{KeyRange, StoreError};
 
 use super::shared_values;
 use crate::{

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 use crate::rows::{self, CHANGE, HISTORY, RETIRED, SHARED, VERSION};
 

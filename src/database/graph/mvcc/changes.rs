@@ -1,6 +1,6 @@
 //! Reads the entities that have changed between two timestamps, from the [change rows](crate::changes).
 
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use kotoba_txn::{Holder, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kotoba_base::limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX};
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 use super::{
     CLOSED, Edge, Ends, Filter, Found, Hints, HistoryQuery, Quota, ReadOp, ReadRequest, ReadResponse, Until,

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use kotoba_storage::graph_store::{KeyRange, Order, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, StoreError};
 use kotoba_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kotoba_storage::graph_store::{KeyRange, StoreError};
+use kotoba_store::graph_store::{KeyRange, StoreError};
 use kotoba_txn::Holder;
 
 use super::{IdQuery, Identity, ReadOp, ends_life, executor::Executor, passes};

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_base::limits::ANSWER_BYTES_MAX;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use kotoba_txn::{Attempt, Holder, Record, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 use serde::{Deserialize, Serialize};
 
 use super::{Found, Identity, executor::Executor};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
-use kotoba_storage::graph_store::{KeyRange, Order, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, StoreError};
 
 use super::{
     Identity,

@@ -4,7 +4,7 @@ use std::{cell::OnceCell, ops::ControlFlow};
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{Batch, GraphStore, KeyRange, ReadView, StoreError, clear_prefix};
+use kotoba_store::graph_store::{Batch, GraphStore, KeyRange, ReadView, StoreError, clear_prefix};
 
 use super::{FIRST, HEAD, Head, IN, OUT, VERSION, split_block_row};
 use crate::{

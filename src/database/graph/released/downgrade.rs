@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Position};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 use kotoba_txn::Timestamp;
 
 use crate::{

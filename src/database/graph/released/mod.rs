@@ -10,7 +10,7 @@ mod scan;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::StoreError;
+use kotoba_store::graph_store::StoreError;
 
 pub(super) use self::{
     convert::{clear, convert, waiting},

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 
 use super::{FIRST, HEAD, Head, IN, OUT, VERSION, block_row, end_row};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use kotoba_storage::graph_store::{Batch, StoreError};
+use kotoba_store::graph_store::{Batch, StoreError};
 
 use super::{snapshots::busy_bench, *};
 use crate::{layout::State, read, rows::Applied};

@@ -8,7 +8,7 @@ use crate::read::{
     entity, in_edges, living, living_generation, locate, out_edges,
 };
 
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError, Visitor};
 
 fn all() -> Page {
     Page::first(usize::MAX)

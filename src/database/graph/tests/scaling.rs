@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use kotoba_storage::graph_store::{Batch, KeyRange, Order, ReadView, StoreError, Visitor};
+use kotoba_store::graph_store::{Batch, KeyRange, Order, ReadView, StoreError, Visitor};
 use kotoba_txn::{Attempt, Holder, Timestamp};
 
 use super::*;

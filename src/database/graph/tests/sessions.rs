@@ -1,7 +1,7 @@
 //! Exactly once, within bounds.
 
 use kotoba_base::limits::SESSION_OUTCOMES_MAX;
-use kotoba_storage::graph_store::{Batch, GraphStore as _};
+use kotoba_store::graph_store::{Batch, GraphStore as _};
 
 use super::*;
 use crate::{

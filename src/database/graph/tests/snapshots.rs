@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use kotoba_storage::graph_store::{Batch, ReadView, StoreError};
+use kotoba_store::graph_store::{Batch, ReadView, StoreError};
 
 use super::*;
 use crate::{

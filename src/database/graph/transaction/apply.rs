@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
-use kotoba_storage::graph_store::{KeyRange, StoreError};
+use kotoba_store::graph_store::{KeyRange, StoreError};
 use kotoba_txn::{self as txn, Attempt, Decision, Holder, ReadKeys, Record, Timestamp, Validity};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_placement::GroupIdExt as _;
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{Attempt, Holder, Record};
 
 use super::{Intent, RowKey, attempt_part, damaged, exactly, parse_attempt, split_held_key};

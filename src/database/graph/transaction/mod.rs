@@ -16,7 +16,7 @@ mod locks;
 
 use kotoba_base::limits::{LABEL_BYTES_MAX, TRANSACTION_CHUNK_BYTES};
 use kotoba_consensus::raft::{GroupId, Index};
-use kotoba_storage::graph_store::{KeyRange, Order, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{self as txn, Attempt, Holder, Outcome, Staging, Timestamp};
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use kotoba_base::{
     limits::{LABEL_BYTES_MAX, NAMED_VALUES_MAX, SIFTED_VALUES_MAX},
 };
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 
 use super::{read_some, shorter};
 use crate::{

@@ -20,11 +20,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_consensus::{
-    placement::database::LayoutId,
-    raft::{GroupId, GroupMap, Index},
-};
-use kotoba_storage::graph_store::{
+use kotoba_consensus::raft::{GroupId, GroupMap, Index};
+use kotoba_placement::database::LayoutId;
+use kotoba_store::graph_store::{
     Batch, Change, GraphStore, KeyRange, Order, Persisting, ReadView, StoreError, StoreFigures, Visitor,
 };
 use kotoba_txn::{self as txn, Attempt, Holder, Timestamp};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{KeyRange, ReadView, StoreError};
+use kotoba_store::graph_store::{KeyRange, ReadView, StoreError};
 use kotoba_txn::Timestamp;
 
 use super::{read_some, shorter};

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::{
+use kotoba_store::{
     graph_store::{Change, KeyRange, Order, ReadView, StoreError, Visitor},
     shared_map::{
         SharedMap,
@@ -203,7 +203,7 @@ impl<V: ReadView> ReadView for CachedView<V> {
 
 #[cfg(test)]
 mod tests {
-    use kotoba_storage::graph_store::{Batch, GraphStore as _, MemoryStore};
+    use kotoba_store::graph_store::{Batch, GraphStore as _, MemoryStore};
 
     use super::*;
 

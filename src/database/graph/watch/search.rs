@@ -1,7 +1,7 @@
 //! Searches all entities for a value. The index has only nodes with labels: the name catalogue tells whether those are all.
 
 use kotoba_consensus::raft::GroupId;
-use kotoba_storage::graph_store::{GraphStore, KeyRange, StoreError};
+use kotoba_store::graph_store::{GraphStore, KeyRange, StoreError};
 
 use super::{CachingStore, NameCatalogue, lock, read_some};
 use crate::{

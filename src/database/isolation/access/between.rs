@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::mvcc::{Ends, Found, Identity, ReadOp};
+use kotoba_placement::PartitionId;
 use kotoba_query::{Direction, NodeId, Relationship, RelationshipsBetween};
 
 use super::projected::SCAN_LOOKUPS;

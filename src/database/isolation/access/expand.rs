@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::mvcc::{Ends, Identity, ReadOp};
+use kotoba_placement::PartitionId;
 use kotoba_query::{Direction, Expansion, Hop, Node, NodeFilter, NodeId, Page, Relationship, Unread};
 use serde::{Deserialize, Serialize};
 

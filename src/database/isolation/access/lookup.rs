@@ -6,9 +6,9 @@ use std::{
 };
 
 use kotoba_base::hashed::HashMap;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::mvcc::{Found, Identity, ReadOp, ReadResponse};
+use kotoba_placement::PartitionId;
 use kotoba_query::{Node, NodeFilter, NodeId, Relationship, RelationshipId};
 
 use crate::{

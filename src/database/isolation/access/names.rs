@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kotoba_base::hashed::HashSet;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::mvcc::{Names, ReadOp};
+use kotoba_placement::PartitionId;
 use kotoba_query::Schema;
 
 use crate::{Transaction, access::lookup::rest_of, errors::cluster_error, reader::PartitionRead};

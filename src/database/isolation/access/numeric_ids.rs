@@ -6,12 +6,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kotoba_base::hashed::HashMap;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::ClusterError;
 use kotoba_graph::{
     mvcc::{Found, IdQuery, Identity, ReadOp, ReadResponse},
     numeric_id,
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::{
     EntityKind, EntityRef, IdIndex, IdMatch, IndexKey, NodeFilter, NodeId, Read, RelationshipId, Value,
     derived_id,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::mvcc::{Ends, Filter, Identity, ReadOp};
+use kotoba_placement::PartitionId;
 use kotoba_query::{Direction, EntityKind, Expansion, NodeFilter, NodeId, Read, Selection};
 
 use crate::{Transaction, projection::ProjectionSnapshot, reader::PartitionRead, values};

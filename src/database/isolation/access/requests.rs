@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::mvcc::{ReadOp, ReadResponse};
+use kotoba_placement::PartitionId;
 use kotoba_query::Failure;
 
 use crate::{

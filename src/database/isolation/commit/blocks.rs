@@ -10,7 +10,6 @@ use kotoba_base::{
     level::FeatureLevel,
     limits::{ENTITY_BYTES_MAX, LABEL_BYTES_MAX},
 };
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     Cid, EdgeBlock, Generation, Marks, NodeBlock, VersionBlock,
@@ -18,6 +17,7 @@ use kotoba_graph::{
     numeric_id,
     transaction::{RowKey, Write},
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::{Map, Node, NodeId, Relationship, RelationshipId};
 
 use crate::{

@@ -6,9 +6,9 @@ mod unchanged;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, of_statement};
 use kotoba_graph::{Cid, guard::CommitHeader, transaction::Write};
+use kotoba_placement::PartitionId;
 use kotoba_query::{BoxFuture, Error, Failure};
 
 pub use self::plan::{CommitContext, CommitPlan, CommitRules};

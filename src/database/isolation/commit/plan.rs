@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kotoba_consensus::{placement::PartitionId, raft::GroupId};
+use kotoba_consensus::raft::GroupId;
 use kotoba_error::ClusterError;
 use kotoba_graph::{
     guard::CommitHeader,
     transaction::{Entry, Seen, Write, staging},
 };
+use kotoba_placement::PartitionId;
 use kotoba_txn::{AppendCounts, Attempt, Plan, PropertySet, SingleNodeCommit, Timestamp, WriteScope};
 
 use crate::read_set::{Reads, validation::ValidationReader};

@@ -7,8 +7,8 @@
 //! transactions that have relied on it, and then admits a fresh timestamp. Only then may duplicates be written, above all those snapshots.
 
 use bytes::Bytes;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::PartitionId;
 use kotoba_txn::Outcome;
 
 use super::catalogue::{Catalogue, Rule};

@@ -9,12 +9,13 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{placement::PartitionId, raft::GroupId};
+use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     mvcc::{ReadOp, ReadResponse},
     read_set::ReadSet,
     transaction::{Seen, Write, staging},
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::{EntityKind, Pool, Selection, Share};
 use kotoba_txn::{ConflictKey, LocalReads, Predicates, PropertySet, ReadKeys, WriteScope};
 

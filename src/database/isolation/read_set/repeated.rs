@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     Cid,
     mvcc::{Filter, Identity, ReadOp, ReadResponse, Until},
     transaction::{RowKey, Seen},
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::{Pool, Share};
 
 use crate::{

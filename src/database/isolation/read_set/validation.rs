@@ -3,16 +3,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, GroupMap, Index},
-};
+use kotoba_consensus::raft::{GroupId, GroupMap, Index};
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{
     mvcc::{Found, ReadOp, ReadResponse},
     read_set::{ReadSet, Validation},
     validation::ConflictQuery,
 };
+use kotoba_placement::PartitionId;
 use kotoba_query::EntityKind;
 use kotoba_txn::{Attempt, PropertySet, Timestamp};
 

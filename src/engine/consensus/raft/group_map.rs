@@ -1,7 +1,5 @@
 //! Something for each of a node's groups. Every message and every entry asks several such maps.
 
-#![cfg_attr(not(feature = "node"), allow(dead_code, reason = "the shell needs more of it than the core"))]
-
 use alloc::vec::Vec;
 use core::ops::Index;
 

@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use kotoba_archive::{Folder, Store as _};
-use kotoba_consensus::placement::database::{DEFAULT_NAME, DatabaseId};
+use kotoba_placement::database::{DEFAULT_NAME, DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::{keys::Keys, store::Archive};

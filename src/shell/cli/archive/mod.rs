@@ -16,7 +16,7 @@ use std::{
 
 use clap::{Args, Subcommand};
 use kotoba_archive::{Catalog, Cutoff, Segment};
-use kotoba_consensus::placement::{TimeAnchors, database::DatabaseId};
+use kotoba_placement::{TimeAnchors, database::DatabaseId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::clock;
 use serde_json::json;

@@ -9,18 +9,18 @@ use std::{
 
 use clap::Args;
 use kotoba_archive::{Catalog, Fetched, Folder, Segment};
-use kotoba_consensus::placement::{
-    Register,
-    database::{DatabaseId, DatabaseOptions},
-};
+use kotoba_coordinator::history::point_in_time::{PointInTime, snapshot_of};
 use kotoba_node::{
     backup::{Backup, MANIFEST, Unfinished},
     data_dir::identity,
     users::Accounts,
 };
+use kotoba_placement::{
+    Register,
+    database::{DatabaseId, DatabaseOptions},
+};
 use kotoba_query::Value;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_session::history::point_in_time::{PointInTime, snapshot_of};
 use serde_json::{Value as Json, json};
 
 use super::{counter, location::LocationArgs};

@@ -3,8 +3,8 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
+use kotoba_coordinator::ArchiveConfig;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_session::ArchiveConfig;
 
 use super::{keys::Keys, store::Archive};
 use crate::settings::{Span, number};

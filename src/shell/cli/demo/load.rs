@@ -11,8 +11,8 @@ use std::{
 };
 
 use kotoba_client::{Client, v1};
-use kotoba_consensus::placement::{PartitionId, partition_of};
 use kotoba_graph::{Cid, Properties};
+use kotoba_placement::{PartitionId, partition_of};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::{task::JoinHandle, time::Instant};
 

@@ -8,7 +8,7 @@ mod processes;
 use std::{process::ExitCode, time::Duration};
 
 use kotoba_client::{Client, ClientOptions};
-use kotoba_consensus::placement::PartitionId;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};

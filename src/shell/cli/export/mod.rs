@@ -22,8 +22,8 @@ use kotoba_base::{
     limits::{ANSWER_ENTITIES_MAX, LABEL_BYTES_MAX},
 };
 use kotoba_client::{Client, ReadFrom, v1};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{Block, Kind, Marks, Properties, json::properties_to_text};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert::properties_from_wire, entities::marks_from_wire},

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, ReadFrom};
-use kotoba_consensus::placement::partition_of;
 use kotoba_graph::{Cid, Properties, Value};
+use kotoba_placement::partition_of;
 use kotoba_rpc::{error::ClusterError, wire::convert::properties_from_wire};
 
 use super::{

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, Part, ReadFrom};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Kind;
+use kotoba_placement::PartitionId;
 use kotoba_query::{Identifier, Map, Value};
 use kotoba_rpc::{error::ClusterError, types::QueryOptions};
 

@@ -4,7 +4,7 @@
 //! of the files.
 
 use kotoba_rpc::error::ClusterError;
-use kotoba_storage::sort::{SortLimits, Sorted, Sorter};
+use kotoba_store::sort::{SortLimits, Sorted, Sorter};
 
 use super::{
     load::{Ends, Record},

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, ReadFrom, v1};
-use kotoba_consensus::placement::partition_of;
 use kotoba_graph::{Block, Cid, EdgeBlock, Generation, Marks, Value, numeric_id};
+use kotoba_placement::partition_of;
 use kotoba_rpc::error::ClusterError;
 use serde::{Deserialize, Serialize};
 

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kotoba_client::{Client, ReadFrom, v1};
-use kotoba_consensus::placement::{PartitionId, partition_of};
 use kotoba_graph::{Cid, Kind};
+use kotoba_placement::{PartitionId, partition_of};
 use kotoba_rpc::error::ClusterError;
 
 use super::{

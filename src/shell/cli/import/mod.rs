@@ -36,7 +36,7 @@ use kotoba_client::{Client, no_marks};
 use kotoba_graph::{Change, Cid};
 use kotoba_query::Map;
 use kotoba_rpc::{error::ClusterError, net::database::repartitioned};
-use kotoba_storage::sort::Sorter;
+use kotoba_store::sort::Sorter;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, process::ExitCode, sync::Arc};
 
 use kotoba_client::{Client, Part, Statements};
-use kotoba_consensus::placement::database::SYSTEM_NAME;
+use kotoba_placement::database::SYSTEM_NAME;
 use kotoba_query::{Map, Privilege, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode, of_statement},

@@ -12,8 +12,8 @@ use kotoba_client::{
     Client, Job, Pipeline, PipelineOptions, ReadFrom, Refusals,
     v1::{self, operation::Kind},
 };
-use kotoba_consensus::placement::partition_of;
 use kotoba_graph::{Block, Change, Cid, EdgeBlock, Generation, NodeBlock};
+use kotoba_placement::partition_of;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::convert::properties_from_wire,

@@ -14,7 +14,7 @@ mod snapshot;
 use std::{collections::BTreeSet, io::IsTerminal as _, process::ExitCode, time::Duration};
 
 use kotoba_client::{Client, Part, Statements};
-use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
+use kotoba_placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_query::{Map, Statement};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kotoba_client::{Client, Statements};
-use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
+use kotoba_placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_query::{Identifier, Literal, Map, Statement};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 

@@ -6,9 +6,9 @@ use std::{
 };
 
 use kotoba_base::limits::STREAM_IN_FLIGHT_MAX;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Change;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::entities::change_from_wire,

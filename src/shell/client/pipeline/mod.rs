@@ -19,9 +19,9 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use kotoba_base::limits::{SESSION_OUTCOMES_MAX, STREAM_IN_FLIGHT_MAX};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Change, Marks};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert, entities::marks_to_wire},

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kotoba_consensus::placement::PartitionId;
+use kotoba_placement::PartitionId;
 use tokio::time::Instant;
 
 use crate::{backoff::Backoff, failure::Trace};

@@ -1,13 +1,11 @@
 //! Gives restored partitions the constraints of their catalogue, so that the first write is already checked.
 
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{Index, Position},
-};
+use kotoba_consensus::raft::{Index, Position};
 use kotoba_graph::GraphMachine;
 use kotoba_isolation::constraints::catalogue::Catalogue;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
-use kotoba_storage::graph_store::GraphStore;
+use kotoba_store::graph_store::GraphStore;
 
 /// Applies the entry that the new cluster would otherwise propose only after its start. Returns the partition's position.
 pub(super) fn define<S: GraphStore>(

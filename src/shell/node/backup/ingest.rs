@@ -2,10 +2,10 @@
 
 use std::{fs::File, io::BufReader, path::Path};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::bulk;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{error::ClusterError, types::config::StoreTuning};
-use kotoba_storage::{
+use kotoba_store::{
     graph_store::{StoreError, TablesOptions, TablesStore},
     sort::{Sorted, Sorter},
 };

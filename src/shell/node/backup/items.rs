@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, io::BufReader, path::Path};
 
-use kotoba_consensus::placement::{PartitionId, database::ControlState};
 use kotoba_graph::{
     bulk::{self, ItemVisitor, Role},
     copy::{PAGE_BYTES, Record},
     watch::CachingStore,
 };
+use kotoba_placement::{PartitionId, database::ControlState};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs::File;
-use kotoba_storage::graph_store::{GraphStore, StoreError, TablesOptions, TablesStore};
+use kotoba_store::graph_store::{GraphStore, StoreError, TablesOptions, TablesStore};
 
 use super::{Backup, failed, file_name, read_anchors};
 

@@ -4,9 +4,9 @@ use std::{io::Write as _, path::Path};
 
 use data_encoding::BASE64;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{PartitionId, Register, Registers};
 use kotoba_graph::snapshot::SnapshotHeader;
 use kotoba_isolation::constraints::{catalogue::Catalogue, schema_history::SchemaHistory};
+use kotoba_placement::{PartitionId, Register, Registers};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs::{self, File};
 use kotoba_txn::Timestamp;

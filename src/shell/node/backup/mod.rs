@@ -33,18 +33,16 @@ use std::{
     path::Path,
 };
 
-use kotoba_consensus::{
-    placement::{PartitionId, TimeAnchors},
-    raft::Position,
-};
+use kotoba_consensus::raft::Position;
 use kotoba_graph::{
     cut::Cut,
     snapshot::{self, ImportError, SnapshotHeader},
 };
+use kotoba_placement::{PartitionId, TimeAnchors};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::fs::{self, File};
-use kotoba_storage::graph_store::StoreError;
-use kotoba_storage::sort::SortLimits;
+use kotoba_store::graph_store::StoreError;
+use kotoba_store::sort::SortLimits;
 use kotoba_txn::Timestamp;
 
 pub use self::{

@@ -19,27 +19,23 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{
-        LevelCommand, MetaGroup, MetaState, PartitionId, Register, Registers,
-        database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
-    },
-    raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId},
-};
+use kotoba_consensus::raft::{Configuration, GroupId, Index, PeerId, Position, ReplicaId};
 use kotoba_graph::{self as graph, GraphMachine, numeric_id, snapshot, watch::CachingStore};
+use kotoba_placement::{
+    LevelCommand, MetaGroup, MetaState, PartitionId, Register, Registers,
+    database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{DatabaseRef, qualified_id, split_id},
     types::config::StoreTuning,
 };
-use kotoba_storage::{
-    graph_store::{GraphStore as _, TablesOptions, TablesStore},
-    wal::{
-        DataDirLock, Entry, EntryKind, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup,
-        Recovery, WalOptions, WalWriter,
-        commits::{CommitFiles, CommitPoints},
-    },
+use kotoba_storage::wal::{
+    DataDirLock, Entry, EntryKind, GatherError, LogId, LogIndex, LogReader, OsDisk, RecoveredGroup, Recovery,
+    WalOptions, WalWriter,
+    commits::{CommitFiles, CommitPoints},
 };
+use kotoba_store::graph_store::{GraphStore as _, TablesOptions, TablesStore};
 use serde::{Deserialize, Serialize};
 
 use super::{MANIFEST, Manifest, SavedPartition, Unfinished, file_name, inspect};

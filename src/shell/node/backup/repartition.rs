@@ -10,13 +10,11 @@
 use std::{collections::BTreeMap, path::Path};
 
 use kotoba_base::{level::FeatureLevel, limits::CLIENTS_MAX};
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{Index, Position, Term},
-};
+use kotoba_consensus::raft::{Index, Position, Term};
 use kotoba_graph::bulk::{HistoryDigest, Item, MergedSession, Role, SessionRecord};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_storage::{
+use kotoba_store::{
     graph_store::ReadView,
     sort::{Sorted, Sorter},
 };

@@ -3,10 +3,7 @@
 use std::{io::BufReader, path::Path};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, Registers, TimeAnchors},
-    raft::Position,
-};
+use kotoba_consensus::raft::Position;
 #[cfg(not(madsim))]
 use kotoba_graph::{bulk::HistoryDigest, watch::CachingStore};
 use kotoba_graph::{
@@ -15,18 +12,17 @@ use kotoba_graph::{
     snapshot::{self, ImportError},
 };
 use kotoba_isolation::constraints::catalogue::Catalogue;
+use kotoba_placement::{GenesisMember, MetaGroup, NodeId, PartitionId, Register, Registers, TimeAnchors};
 use kotoba_rpc::{
     error::ClusterError,
     net::database::split_id,
     types::{config::Tuning, settings::ClusterSettings},
 };
 use kotoba_runtime::fs::File;
+use kotoba_storage::wal::{LogId, OsDisk, WalOptions, WalWriter};
+use kotoba_store::graph_store::GraphStore;
 #[cfg(not(madsim))]
-use kotoba_storage::graph_store::TablesStore;
-use kotoba_storage::{
-    graph_store::GraphStore,
-    wal::{LogId, OsDisk, WalOptions, WalWriter},
-};
+use kotoba_store::graph_store::TablesStore;
 use kotoba_txn::Timestamp;
 
 use super::{

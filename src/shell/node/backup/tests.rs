@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::SESSION_OUTCOMES_MAX};
-use kotoba_consensus::{
-    placement::{NodeId, Registers, partition_of},
-    raft::{GroupId, Index, Term},
-};
+use kotoba_consensus::raft::{GroupId, Index, Term};
 use kotoba_graph::{
     Cid, Effect, GraphError, GraphMachine, GraphOperation, Outcome, RequestId,
     bulk::Item,
@@ -18,8 +15,9 @@ use kotoba_graph::{
     transaction::{Entry, RowKey, Write, advance_bytes, entry_bytes},
     watch::CachingStore,
 };
+use kotoba_placement::{NodeId, Registers, partition_of};
 use kotoba_rpc::types::config::Tuning;
-use kotoba_storage::graph_store::{GraphStore, MemoryStore, TablesStore};
+use kotoba_store::graph_store::{GraphStore, MemoryStore, TablesStore};
 use kotoba_txn::{Attempt, Holder};
 use tempfile::TempDir;
 

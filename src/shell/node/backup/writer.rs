@@ -6,18 +6,16 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{PartitionId, partition_of},
-    raft::{GroupId, Position},
-};
+use kotoba_consensus::raft::{GroupId, Position};
 use kotoba_graph::{
     Cid,
     bulk::{Item, SnapshotWriter},
     group_prefix, numeric_id,
 };
+use kotoba_placement::{PartitionId, partition_of};
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::fs::File;
-use kotoba_storage::sort::{Sorted, Sorter};
+use kotoba_store::sort::{Sorted, Sorter};
 
 use super::{SORT_LIMITS, SavedPartition, file_name, unwritable};
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kotoba_base::InsertAll as _;
-use kotoba_consensus::placement::{ClusterId, GenesisMember, Incarnation, NodeId};
+use kotoba_placement::{ClusterId, GenesisMember, Incarnation, NodeId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use crate::{

@@ -60,10 +60,8 @@ use tonic::Status;
 
 pub use decision::Plan;
 pub(crate) use decision::{Answer, Decision, Own, Reason, Resumption, decide, resume};
-use kotoba_consensus::{
-    placement::{ClusterId, Incarnation, MetaGroup, NodeId},
-    raft::PeerId,
-};
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::{ClusterId, Incarnation, MetaGroup, NodeId, PeerIdExt as _};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{

@@ -1,6 +1,6 @@
 use std::{net::SocketAddr, path::Path};
 
-use kotoba_consensus::placement::NodeId;
+use kotoba_placement::NodeId;
 use kotoba_rpc::net::serve::Listener;
 use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};

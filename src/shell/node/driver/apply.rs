@@ -6,6 +6,7 @@
 use std::{mem::take, time::Duration};
 
 use kotoba_consensus::raft::{GroupId, Index};
+use kotoba_placement::GroupIdExt as _;
 use kotoba_rpc::error::ErrorCode;
 use tokio::{sync::oneshot, time::Instant};
 

@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
+use kotoba_placement::GroupIdExt as _;
 
 use super::Driver;
 

@@ -5,6 +5,7 @@
 //! writes nothing.
 
 use kotoba_consensus::raft::{GroupId, Position};
+use kotoba_placement::PeerIdExt as _;
 use kotoba_rpc::error::ClusterError;
 use kotoba_storage::wal::{
     DiskError, OsDisk,

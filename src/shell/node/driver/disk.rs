@@ -2,10 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use kotoba_consensus::{
-    multiraft::NodeInput,
-    placement::capacity::{Capacities, Capacity},
-};
+use kotoba_consensus::multiraft::NodeInput;
+use kotoba_placement::capacity::{Capacities, Capacity};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::Driver;

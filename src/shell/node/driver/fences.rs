@@ -2,10 +2,8 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use kotoba_consensus::{
-    placement::database::DatabaseId,
-    raft::{GroupId, Index, PeerId, Replica, ReplicaId, RoleKind},
-};
+use kotoba_consensus::raft::{GroupId, Index, PeerId, Replica, ReplicaId, RoleKind};
+use kotoba_placement::database::DatabaseId;
 use kotoba_txn::{Fence, Leadership, LogEnd, TermReport};
 
 use super::Driver;

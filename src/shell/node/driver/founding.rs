@@ -4,11 +4,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use kotoba_consensus::{
-    placement::database::Directory,
-    raft::{GroupId, Input, Message, PeerId, Position, ReplicaId, Restored},
-};
+use kotoba_consensus::raft::{GroupId, Input, Message, PeerId, Position, ReplicaId, Restored};
 use kotoba_graph::seal::Seal;
+use kotoba_placement::database::Directory;
 use kotoba_storage::wal::Payload;
 
 use super::{Driver, HeldGroup, routes_of, watcher};

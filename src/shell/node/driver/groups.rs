@@ -5,6 +5,7 @@ use std::{ops::RangeBounds, sync::Arc};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{Index, ReplicaId, Term};
 use kotoba_host::replicas::{AppliedWaiters, ProposalQueue};
+use kotoba_placement::GroupIdExt as _;
 use kotoba_storage::wal::Entry;
 use kotoba_txn::Timestamp;
 use prometheus_client::metrics::histogram::Histogram;

@@ -8,24 +8,20 @@
 use std::collections::BTreeMap;
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{MemberStatus, MetaGroup},
-    raft::{GroupId, Index, Now, PeerId, ReplicaId, Restored},
-};
+use kotoba_consensus::raft::{GroupId, Index, Now, PeerId, ReplicaId, Restored};
 use kotoba_graph as graph;
 use kotoba_graph::seal::Seal;
 use kotoba_host::{
     ReplicaError,
     replicas::{ReplicaSet, StoredReplica, finish_removals, has_no_trace, removal},
 };
+use kotoba_placement::{GroupIdExt as _, MemberStatus, MetaGroup, PeerIdExt as _};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_storage::{
-    graph_store::{GraphStore, StoreError},
-    wal::{
-        Damage, OsDisk, Recovery, WalWriter,
-        commits::{CommitFiles, CommitPoint, CommitPoints},
-    },
+use kotoba_storage::wal::{
+    Damage, OsDisk, Recovery, WalWriter,
+    commits::{CommitFiles, CommitPoint, CommitPoints},
 };
+use kotoba_store::graph_store::{GraphStore, StoreError};
 
 use super::{HeldGroup, ReplicaSettings, routes_of, state_repair::can_refetch};
 use crate::{

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
-use kotoba_consensus::{
-    placement::database::LayoutId,
-    raft::{GroupId, Index, ReplicaId},
-};
+use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 use kotoba_host::replicas::Retention;
+use kotoba_placement::{GroupIdExt as _, PeerIdExt as _, database::LayoutId};
 use kotoba_rpc::error::ErrorCode;
 use tokio::time::Instant;
 

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_consensus::{
-    placement::{GroupDescriptor, MetaState},
-    raft::{GroupId, Index, Instant, Replica, RoleKind, Status},
-};
+use kotoba_consensus::raft::{GroupId, Index, Instant, Replica, RoleKind, Status};
 use kotoba_host::lag::CommitHistory;
+use kotoba_placement::{GroupDescriptor, MetaState, PeerIdExt as _};
 
 /// The commit history of each group that is led here and has a replica behind.
 #[derive(Debug, Default)]

@@ -5,10 +5,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{ReplicaPlace, balance::preferred_leaders, database::LayoutId},
-    raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome},
-};
+use kotoba_consensus::raft::{GroupId, Input, PeerId, ReplicaId, RoleKind, TransferOutcome};
+use kotoba_placement::{ReplicaPlace, balance::preferred_leaders, database::LayoutId};
 use tokio::time::Instant;
 
 use super::Driver;

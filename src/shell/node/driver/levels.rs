@@ -2,6 +2,7 @@
 
 use kotoba_consensus::raft::{GroupId, RoleKind};
 use kotoba_graph::level_entry;
+use kotoba_placement::GroupIdExt as _;
 use kotoba_txn::WriteScope;
 use tokio::sync::{oneshot, oneshot::error::TryRecvError};
 

@@ -10,10 +10,8 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::{
-    placement::{MetaCommand, MetaState, next_step_by_map},
-    raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind},
-};
+use kotoba_consensus::raft::{ConfigurationChange, GroupId, Input, PeerId, ReconfigurationRefusal, RoleKind};
+use kotoba_placement::{MetaCommand, MetaState, next_step_by_map};
 use kotoba_rpc::wire::{GroupMembers, members_to_wire};
 use kotoba_txn::WriteScope;
 use tokio::{sync::oneshot, time::Instant};

@@ -49,15 +49,15 @@ use intake::{Intake, Turn};
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::{
     multiraft::NodeInput,
-    placement::{
-        MetaState,
-        balance::preferred_leaders,
-        database::{ControlState, LayoutId},
-    },
     raft::{GroupId, GroupMap, Index, Input, Now, ReadId, ReplicaId},
 };
 use kotoba_graph::seal::Seal;
 use kotoba_host::replicas::ReplicaSet;
+use kotoba_placement::{
+    MetaState,
+    balance::preferred_leaders,
+    database::{ControlState, LayoutId},
+};
 use kotoba_rpc::error::ErrorCode;
 use kotoba_storage::wal::{DiskError, WalEvent, WalHandle};
 use kotoba_txn::{Timestamp, WriteScope};

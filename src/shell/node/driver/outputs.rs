@@ -2,9 +2,9 @@
 
 use kotoba_consensus::{
     multiraft::NodeOutput,
-    placement::PartitionId,
     raft::{BusyReason, GroupId, Output, Refusal, RoleKind, RoleReport, WriteFault},
 };
+use kotoba_placement::{GroupIdExt as _, PartitionId};
 use kotoba_rpc::{error::ErrorCode, types::ClusterEvent};
 
 use super::{Driver, watcher};

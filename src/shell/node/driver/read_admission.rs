@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index, ReadMode, Refusal, Replica, Term};
+use kotoba_placement::GroupIdExt as _;
 use kotoba_txn::{LeaderWindow, ReadTracker, SingleNodeCommit, Timestamp, WriteScope};
 use tokio::sync::oneshot;
 

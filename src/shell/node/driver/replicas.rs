@@ -6,9 +6,9 @@ use std::sync::Arc;
 use kotoba_base::InsertAll as _;
 use kotoba_consensus::{
     multiraft::Routes,
-    placement::{MetaState, database::LayoutId},
     raft::{GroupId, ReplicaId, Restored},
 };
+use kotoba_placement::{MetaState, database::LayoutId};
 use kotoba_rpc::error::ErrorCode;
 
 use super::{Driver, HeldGroup, founding::first_state, groups::GroupState};

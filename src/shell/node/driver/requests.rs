@@ -9,13 +9,13 @@ use kotoba_base::{
 };
 use kotoba_consensus::{
     multiraft::NodeInput,
-    placement::database::LayoutId,
     raft::{
         Body, BusyReason, GroupId, Index, Input, Message, PeerId, Position, ReadId, ReadMode, Refusal, Term,
     },
 };
 use kotoba_graph::transaction::{advance_bytes, with_advance};
 use kotoba_host::replicas::Rejection;
+use kotoba_placement::{GroupIdExt as _, database::LayoutId};
 use kotoba_rpc::wire::{InboundFrame, InboundPayload};
 use kotoba_storage::wal::Payload;
 use kotoba_txn::{ReadTracker, Timestamp, WriteScope};

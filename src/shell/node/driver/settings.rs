@@ -6,6 +6,7 @@ use kotoba_base::limits::SNAPSHOT_CHUNK_BYTES;
 use kotoba_consensus::raft::{
     BootEpoch, GroupId, LeaseKind, LeaseTerms, Limits, PeerId, Promise, ReplicaId, Settings, Timing,
 };
+use kotoba_placement::PeerIdExt as _;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::RaftTuning,

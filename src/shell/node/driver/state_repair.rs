@@ -6,10 +6,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::MetaState,
-    raft::{GroupId, Index, Input, Position, RoleKind},
-};
+use kotoba_consensus::raft::{GroupId, Index, Input, Position, RoleKind};
+use kotoba_placement::MetaState;
 use tokio::sync::oneshot;
 
 use super::{Driver, HeldGroup};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use kotoba_graph::SharedLiveNodes;
 use kotoba_rpc::{error::ClusterError, types::LogTuning};
-use kotoba_storage::{graph_store::GraphStore, wal::WalHooks};
+use kotoba_storage::wal::WalHooks;
+use kotoba_store::graph_store::GraphStore;
 use tokio::sync::mpsc;
 
 use super::Event;

@@ -5,12 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use kotoba_consensus::{
-    placement::{
-        Register, Registers, TimeAnchors,
-        database::{ControlState, DatabaseId},
-    },
-    raft::Index,
+use kotoba_consensus::raft::Index;
+use kotoba_placement::{
+    Register, Registers, TimeAnchors,
+    database::{ControlState, DatabaseId},
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::{AppendCounts, Timestamp};

@@ -8,10 +8,8 @@ use std::{
     },
 };
 
-use kotoba_consensus::{
-    placement::{PartitionId, capacity::Capacities},
-    raft::PeerId,
-};
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::{PartitionId, capacity::Capacities};
 use kotoba_rpc::error::{ClusterError, DISKS_FULL, ErrorCode};
 
 use super::NodeHandle;

@@ -1,6 +1,7 @@
 //! What the driver's refusals mean to people.
 
-use kotoba_consensus::{placement::PartitionId, raft::Refusal};
+use kotoba_consensus::raft::Refusal;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::RequestError;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::placement::health::DiskSample;
+use kotoba_placement::health::DiskSample;
 use tokio::time::Instant;
 
 /// Times the log's flushes, the unfinished one included: a hung disk never reports.

@@ -5,12 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use kotoba_consensus::{
-    placement::{
-        MetaState,
-        database::{DatabaseStatus, Directory, LayoutId},
-    },
-    raft::{GroupId, Term},
+use kotoba_consensus::raft::{GroupId, Term};
+use kotoba_placement::{
+    MetaState,
+    database::{DatabaseStatus, Directory, LayoutId},
 };
 use tokio::{
     sync::{mpsc, watch},

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use kotoba_consensus::placement::NodeId;
+use kotoba_placement::NodeId;
 use kotoba_runtime::clock;
-use kotoba_storage::graph_store::{GraphStore, StoreFigures};
+use kotoba_store::graph_store::{GraphStore, StoreFigures};
 use prometheus_client::{
     metrics::{
         counter::Counter,

@@ -28,16 +28,14 @@ pub use errors::of_request;
 use futures_util::future::BoxFuture;
 pub use hint::GroupHint;
 pub(crate) use kotoba_base::limits::COMMANDS_WAITING_MAX;
-use kotoba_consensus::{
-    placement::{
-        LevelRefusal, MetaOutcome, MetaState,
-        database::{DatabaseId, LayoutId},
-    },
-    raft::{
-        Body, GroupId, Index, Message, PeerId, Position, ReadMode, Refusal, ReplicaId, Term, TransferOutcome,
-    },
+use kotoba_consensus::raft::{
+    Body, GroupId, Index, Message, PeerId, Position, ReadMode, Refusal, ReplicaId, Term, TransferOutcome,
 };
 use kotoba_graph::{Outcome, single::Report, transaction::Answer};
+use kotoba_placement::{
+    GroupIdExt as _, LevelRefusal, MetaOutcome, MetaState,
+    database::{DatabaseId, LayoutId},
+};
 use kotoba_rpc::{
     self,
     types::HealthProblem,

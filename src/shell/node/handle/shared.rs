@@ -10,13 +10,11 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{
-        MetaGroup, MetaState, Plan,
-        database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
-        health::HealthView,
-    },
-    raft::{GroupMap, PeerId},
+use kotoba_consensus::raft::{GroupMap, PeerId};
+use kotoba_placement::{
+    MetaGroup, MetaState, Plan,
+    database::{DEFAULT_NAME, DatabaseId, Directory, LayoutId},
+    health::HealthView,
 };
 use kotoba_rpc::types::ClusterEvent;
 use kotoba_storage::wal::WalMetrics;

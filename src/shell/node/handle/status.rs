@@ -3,10 +3,8 @@
 use std::{fmt, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::{GroupId, Index, PeerId, Replica, RoleKind, Term},
-};
+use kotoba_consensus::raft::{GroupId, Index, PeerId, Replica, RoleKind, Term};
+use kotoba_placement::{GroupIdExt as _, PartitionId, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 /// Why a replica of this node is out of service: it takes part in nothing until the node restarts or

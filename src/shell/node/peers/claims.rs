@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kotoba_consensus::placement::{ADDRESS_BYTES_MAX, ClusterId};
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::{ADDRESS_BYTES_MAX, ClusterId};
 use tokio::sync::watch;
 
 /// Anybody may dial, and a few members are enough to join through.

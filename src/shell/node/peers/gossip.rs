@@ -7,14 +7,12 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{
-        NODES_MAX,
-        gossip::{Gossip, Health, Heartbeat, Link, MemberLiveness, Message, Timing},
-    },
-    raft::PeerId,
-};
+use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::{
+    NODES_MAX,
+    gossip::{Gossip, Health, Heartbeat, Link, MemberLiveness, Message, Timing},
+};
 use kotoba_rpc::types::config::MembershipConfig;
 use tokio::time::sleep_until;
 

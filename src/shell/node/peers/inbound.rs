@@ -8,11 +8,12 @@ use std::{
 };
 
 use kotoba_base::limits::GRPC_MESSAGE_BYTES_MAX;
-use kotoba_consensus::{placement::ClusterId, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1::{
     self,
     peer_service_server::{PeerService, PeerServiceServer},
 };
+use kotoba_placement::ClusterId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{InboundFrame, frame_from_wire, members_from_wire, message_from_wire},

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_consensus::placement::{Incarnation, Register, Registers};
+use kotoba_placement::{Incarnation, Register, Registers};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::channels::Prover,

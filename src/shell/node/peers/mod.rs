@@ -61,13 +61,11 @@ pub(crate) use hello::{
 };
 pub use hello::{GoneReason, LocalHello, PROTOCOL_VERSION};
 pub use inbound::PeerServer;
-use kotoba_consensus::placement::capacity::Capacity;
-use kotoba_consensus::{
-    placement::{
-        ADDRESS_BYTES_MAX, ClusterId, Incarnation, MetaState, NodeId,
-        health::{LinkSample, Report},
-    },
-    raft::{BootEpoch, PeerId},
+use kotoba_consensus::raft::{BootEpoch, PeerId};
+use kotoba_placement::capacity::Capacity;
+use kotoba_placement::{
+    ADDRESS_BYTES_MAX, ClusterId, Incarnation, MetaState, NodeId,
+    health::{LinkSample, Report},
 };
 use kotoba_rpc::{
     error::ClusterError,
@@ -267,7 +265,7 @@ impl Peers {
     /// talked to.
     pub(crate) fn set_members_of(&self, state: &MetaState, level: FeatureLevel) {
         self.0.members.write().expect("no holder of this lock panics").level = level;
-        let record = |(peer, member): (PeerId, &kotoba_consensus::placement::Member)| PeerRecord {
+        let record = |(peer, member): (PeerId, &kotoba_placement::Member)| PeerRecord {
             peer,
             node_id: member.node.clone(),
             address: member.address.clone(),

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::placement::health::Probe;
 use kotoba_db_cluster_proto::v1::{Hello, peer_service_client::PeerServiceClient};
+use kotoba_placement::health::Probe;
 use kotoba_rpc::net::credentials::Signed;
 use tokio::{
     sync::mpsc,

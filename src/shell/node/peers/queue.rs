@@ -17,8 +17,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_consensus::{placement::health::LinkSample, raft::BootEpoch};
+use kotoba_consensus::raft::BootEpoch;
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::health::LinkSample;
 use kotoba_rpc::wire::MESSAGE_BYTES_MAX;
 use tokio_stream::Stream;
 
@@ -236,7 +237,7 @@ impl PeerQueue {
         self.lock().reports.take_sample()
     }
 
-    pub(super) fn capacity(&self) -> Option<kotoba_consensus::placement::capacity::Capacity> {
+    pub(super) fn capacity(&self) -> Option<kotoba_placement::capacity::Capacity> {
         self.lock().reports.capacity
     }
 

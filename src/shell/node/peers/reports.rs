@@ -7,9 +7,9 @@
 use std::{mem, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
-use kotoba_consensus::placement::capacity::Capacity;
-use kotoba_consensus::placement::health::{LinkSample, Report};
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::capacity::Capacity;
+use kotoba_placement::health::{LinkSample, Report};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -2,12 +2,12 @@ use std::{future, net::SocketAddr, sync::Mutex, time::Duration};
 
 use kotoba_consensus::{
     multiraft::GroupMessage,
-    placement::{GenesisMember, NodeId},
     raft::{
         Body, Configuration, GroupId, Index, Message, Position, ReplicaId, SnapshotChunk, SnapshotDescriptor,
         SnapshotId, SnapshotMeta, SnapshotReply, Term,
     },
 };
+use kotoba_placement::{GenesisMember, NodeId};
 use kotoba_rpc::{
     error::ErrorCode,
     net::serve::Listener,
@@ -404,7 +404,7 @@ async fn who_is_not_registered_is_refused_until_it_is() {
     let (nodes, records) = nodes(&dir, 2).await;
     let [mut a, mut b]: [Node; 2] = nodes.try_into().ok().expect("two nodes");
     let mut stale = records.clone();
-    stale[0].incarnation = kotoba_consensus::placement::Incarnation([9; 16]);
+    stale[0].incarnation = kotoba_placement::Incarnation([9; 16]);
     b.start(&stale);
     a.start(&records);
     let refused = async {

@@ -12,11 +12,9 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_base::limits::{QUEUED_BYTES_MAX, QUEUED_WRITES_MAX};
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, Index, Position, SnapshotMeta, Term},
-};
+use kotoba_consensus::raft::{GroupId, Index, Position, SnapshotMeta, Term};
 use kotoba_graph::{Cid, Command, Execute, GraphOperation, RoutingKey, commit::Preamble, routing_key};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_storage::wal::{Entry, EntryKind, GroupWrite};
 use tokio::time::Instant;

@@ -27,9 +27,9 @@ use kotoba_base::{
     hashed::HashMap,
     limits::{ANSWER_BYTES_MAX, COMMANDS_WAITING_MAX, QUEUED_WRITES_MAX, SESSION_OUTCOMES_MAX},
 };
-use kotoba_consensus::placement::Duty;
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{Cid, GraphOperation, RoutingKey, routing_key};
+use kotoba_placement::Duty;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::convert,

@@ -3,11 +3,9 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kotoba_base::limits::PARTITIONS_MAX;
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{Index, ReadMode},
-};
+use kotoba_consensus::raft::{Index, ReadMode};
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::ClusterError,
     types::{Consistency, ReadOptions, ReadPlace, SessionToken, Staleness},

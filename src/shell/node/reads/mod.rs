@@ -24,15 +24,13 @@ use kotoba_base::{
     InsertAll as _,
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX, ANSWER_NEIGHBORS_MAX},
 };
-use kotoba_consensus::{
-    placement::{PartitionId, database::INDEX_GAP},
-    raft::Index,
-};
+use kotoba_consensus::raft::Index;
 use kotoba_graph::{
     Cid, Marks, Properties,
     read::{HistoryPage, IfTruncated},
     transaction::ReadScope,
 };
+use kotoba_placement::{PartitionId, PeerIdExt as _, database::INDEX_GAP};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{Entity, EntityKind, Query, QueryResult, ReadPlace, Version},

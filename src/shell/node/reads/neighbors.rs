@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kotoba_base::limits::{ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, LABEL_BYTES_MAX, NEIGHBORS_MAX};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{
     Cid,
     read::{self, EDGE_BYTES},
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{Direction, EntityKind, Neighbor},

@@ -1,12 +1,13 @@
 //! Reads of partitions this node has no replica of: passed on, once, to a node that has one.
 
 use bytes::Bytes;
-use kotoba_consensus::{placement::PartitionId, raft::Index};
+use kotoba_consensus::raft::Index;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{
     Cid, Kind,
     read::{HistoryPage, IfTruncated},
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,

@@ -8,11 +8,9 @@ use kotoba_base::{
     InsertAll as _,
     limits::{ANSWER_BYTES_MAX, ANSWER_ENTITIES_MAX},
 };
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
 use kotoba_graph::Cid;
+use kotoba_placement::{GroupIdExt as _, PartitionId, database::LayoutId};
 use kotoba_rpc::{
     error::ClusterError,
     types::{Entity, EntityKind, Query, QueryResult},

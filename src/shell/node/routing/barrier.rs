@@ -16,11 +16,9 @@ use std::{
 };
 
 use kotoba_base::InsertAll as _;
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, Index, PeerId, ReadMode},
-};
+use kotoba_consensus::raft::{GroupId, Index, PeerId, ReadMode};
 use kotoba_db_cluster_proto::v1::{ConfirmRequest, ConfirmResponse};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::channels::Channels,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 use tokio::time::Instant;

@@ -10,10 +10,8 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{MetaState, PartitionId, health::Sickness},
-    raft::{GroupId, Index, PeerId},
-};
+use kotoba_consensus::raft::{GroupId, Index, PeerId};
+use kotoba_placement::{MetaState, PartitionId, PeerIdExt as _, health::Sickness};
 use kotoba_rpc::error::ClusterError;
 
 use crate::handle::{GroupHint, NodeHandle, Shared};
@@ -56,7 +54,7 @@ impl Routing {
     }
 
     /// The database's registers.
-    pub fn registers(&self) -> Arc<kotoba_consensus::placement::Registers> {
+    pub fn registers(&self) -> Arc<kotoba_placement::Registers> {
         self.handle.database.registers()
     }
 

@@ -4,11 +4,9 @@ use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{Index, ReadMode},
-};
+use kotoba_consensus::raft::{Index, ReadMode};
 use kotoba_graph::transaction::ReadScope;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::Holder;
 use tokio::sync::oneshot;

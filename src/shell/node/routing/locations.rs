@@ -11,8 +11,8 @@ use std::{
 };
 
 use kotoba_base::limits::LOCATIONS_MAX;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Cid;
+use kotoba_placement::PartitionId;
 
 /// The partitions of entities and versions.
 pub(crate) type Locations = Remembered<PartitionId>;

@@ -20,14 +20,12 @@ pub(crate) use barrier::Barriers;
 use bytes::Bytes;
 pub use hints::{Route, Routing};
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId, health::TICK},
-    raft::{GroupId, PeerId, ReadMode},
-};
+use kotoba_consensus::raft::{GroupId, PeerId, ReadMode};
 use kotoba_db_cluster_proto::v1::{
     ClientResponse, GetBlockRequest, LookupRequest, LookupResponse, ReadOptions,
 };
 use kotoba_graph::{Block, Cid, read::IfTruncated, transaction::ReadScope};
+use kotoba_placement::{PartitionId, database::LayoutId, health::TICK};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{self, channels::Channels},

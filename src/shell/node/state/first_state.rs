@@ -6,17 +6,13 @@
 
 use std::path::Path;
 
-use kotoba_consensus::{
-    placement::{MetaGroup, PartitionId},
-    raft::{HardState, Index, Position, SnapshotMeta, Term},
-};
+use kotoba_consensus::raft::{HardState, Index, Position, SnapshotMeta, Term};
 use kotoba_graph::GraphMachine;
+use kotoba_placement::{MetaGroup, PartitionId};
 use kotoba_rpc::error::ClusterError;
 use kotoba_runtime::fs::{self, File};
-use kotoba_storage::{
-    graph_store::GraphStore,
-    wal::{GroupWrite, OsDisk, WalWriter},
-};
+use kotoba_storage::wal::{GroupWrite, OsDisk, WalWriter};
+use kotoba_store::graph_store::GraphStore;
 
 use super::machine;
 use crate::data_dir::{

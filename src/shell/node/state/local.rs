@@ -11,10 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     Cid, Kind, Marks, Properties, Value,
     copy::{PageReply, PageRequest},
@@ -24,6 +21,7 @@ use kotoba_graph::{
     transaction::{Left, ReadScope},
     watch::{CacheLoad, CachedTable},
 };
+use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::error::ClusterError;
 use kotoba_txn::{Holder, Timestamp};
 
@@ -162,7 +160,7 @@ pub trait LocalReads: std::fmt::Debug + Send + Sync + 'static {
     fn measure_history(&self, _: PartitionId, _: &mut UsageScan) -> Result<Option<Usage>, ClusterError> {
         Ok(Some(Usage::default()))
     }
-    /// See [`GraphStore::scrub`](kotoba_storage::graph_store::GraphStore::scrub).
+    /// See [`GraphStore::scrub`](kotoba_store::graph_store::GraphStore::scrub).
     fn scrub(&self, _request: u64) -> Result<bool, ClusterError> {
         Ok(true)
     }

@@ -3,15 +3,11 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{LevelCommand, MetaGroup, MetaOutcome, database::ControlState},
-    raft::{GroupId, Index, Position},
-};
+use kotoba_consensus::raft::{GroupId, Index, Position};
 use kotoba_graph::{self as graph, Applied, ApplyResult, GraphMachine, SharedLiveNodes, seal::Seal};
-use kotoba_storage::{
-    graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError},
-    wal::{Entry, EntryKind},
-};
+use kotoba_placement::{GroupIdExt as _, LevelCommand, MetaGroup, MetaOutcome, database::ControlState};
+use kotoba_storage::wal::{Entry, EntryKind};
+use kotoba_store::graph_store::{Batch as StoreBatch, GraphStore, KeyRange, Order, ReadView, StoreError};
 use kotoba_txn::{Outcome, Timestamp};
 
 use super::{applier::Batch, first_state::GENESIS};
@@ -343,7 +339,7 @@ fn command_of(entry: &Entry) -> &[u8] {
 #[cfg(all(test, feature = "redb"))]
 mod tests {
     use kotoba_consensus::raft::Term;
-    use kotoba_storage::graph_store::RedbStore;
+    use kotoba_store::graph_store::RedbStore;
 
     use super::*;
 

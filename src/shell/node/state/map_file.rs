@@ -8,7 +8,7 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::MetaGroup;
+use kotoba_placement::MetaGroup;
 use kotoba_runtime::fs::{self, File};
 
 const NAME: &str = "map";

@@ -27,10 +27,8 @@ use kotoba_runtime::{
     fs::{self, File, OpenOptions},
     thread::Outbox,
 };
-use kotoba_storage::{
-    graph_store::{GraphStore, ReadView, StoreError},
-    wal::{Entry, ReadError, ReadPlan, Recovery},
-};
+use kotoba_storage::wal::{Entry, ReadError, ReadPlan, Recovery};
+use kotoba_store::graph_store::{GraphStore, ReadView, StoreError};
 
 use super::NodeLogReader;
 use crate::data_dir::unwritable;

@@ -4,10 +4,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ANSWER_BYTES_MAX};
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{
     self as graph, Cid, Downgrade, DowngradeError, Kind,
     copy::{self, PageReply, PageRequest},
@@ -18,12 +15,13 @@ use kotoba_graph::{
     transaction::{Left, ReadScope},
     watch::{CacheLoad, CachedTable, CachingStore},
 };
+use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::Version,
     wire::backup,
 };
-use kotoba_storage::graph_store::{GraphStore, ReadView, StoreError};
+use kotoba_store::graph_store::{GraphStore, ReadView, StoreError};
 use kotoba_txn::{Holder, Timestamp};
 
 use super::local::{
@@ -402,7 +400,7 @@ mod tests {
         GraphOperation,
         testing::{Bench, GROUP, create_node},
     };
-    use kotoba_storage::graph_store::{Batch, KeyRange, MemoryStore, MemoryView, Order, Visitor};
+    use kotoba_store::graph_store::{Batch, KeyRange, MemoryStore, MemoryView, Order, Visitor};
 
     use super::*;
 

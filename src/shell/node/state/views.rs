@@ -11,7 +11,7 @@ use kotoba_base::limits::{VERIFY_VIEW_LIFETIME, VIEWS_MAX};
 use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_graph::{VerifyId, digest};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
-use kotoba_storage::graph_store::{ReadView, StoreError};
+use kotoba_store::graph_store::{ReadView, StoreError};
 use tokio::time::Instant;
 
 /// Names the markers of these comparisons. At others the members keep their whole state for a while.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, limits::USER_NAME_BYTES_MAX};
-use kotoba_consensus::placement::{Register, Registers, database::DatabaseId};
+use kotoba_placement::{Register, Registers, database::DatabaseId};
 use kotoba_query::IfExists;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

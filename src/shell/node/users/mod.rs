@@ -23,7 +23,7 @@ use std::{
     },
 };
 
-use kotoba_consensus::placement::{
+use kotoba_placement::{
     Register,
     database::{DatabaseId, Directory},
 };

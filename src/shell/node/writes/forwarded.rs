@@ -7,11 +7,9 @@
 use std::sync::Arc;
 
 use kotoba_base::limits::TRANSACTION_BYTES_MAX;
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::{GroupId, PeerId, Refusal},
-};
+use kotoba_consensus::raft::{GroupId, PeerId, Refusal};
 use kotoba_db_cluster_proto::v1::{ClientResponse, Forward};
+use kotoba_placement::{GroupIdExt as _, PartitionId, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::sync::mpsc;
 

@@ -1,8 +1,9 @@
 //! What became of an attempt, and the answer a client gets.
 
-use kotoba_consensus::{placement::PartitionId, raft::Refusal};
+use kotoba_consensus::raft::Refusal;
 use kotoba_db_cluster_proto::v1::ClientResponse;
 use kotoba_graph::{GraphError, Receipt, single::Report, transaction::answer_bytes};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode, Retry},
     wire::entities::change_to_wire,

@@ -19,9 +19,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_consensus::{placement::PartitionId, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1::{ClientRequest, ClientResponse};
 use kotoba_graph::{Cid, single::Extras};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, Effect, ErrorCode},
     wire::errors,

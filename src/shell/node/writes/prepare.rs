@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::CLIENT_ID_BYTES_MAX};
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{
     Cid, Generation, GraphOperation, RequestId, RoutingKey, commit::Preamble, routing_key, single::Extras,
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert, entities::marks_from_wire, marks},

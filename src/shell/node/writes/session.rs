@@ -10,9 +10,9 @@ use std::{
 };
 
 use kotoba_base::limits::SESSION_OUTCOMES_MAX;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1::ClientResponse;
 use kotoba_graph::GraphOperation;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::random;
 use tokio::sync::Notify;

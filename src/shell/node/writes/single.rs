@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1::{ClientRequest, ClientResponse};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::Effect;
 use tokio::{
     sync::{mpsc, oneshot, watch},

@@ -11,10 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{GenesisMember, Incarnation, MetaState, NodeId, PartitionId, database::LayoutId},
-    raft::{BusyReason, GroupId, Index, PeerId, Refusal, RoleKind, Term},
-};
+use kotoba_consensus::raft::{BusyReason, GroupId, Index, PeerId, Refusal, RoleKind, Term};
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse, operation};
 use kotoba_graph::{
     Cid, Command as GraphCommand, Generation, GraphOperation, Receipt,
@@ -23,6 +20,7 @@ use kotoba_graph::{
     read::{IfTruncated, Page, PageOf},
     transaction::Left,
 };
+use kotoba_placement::{GenesisMember, Incarnation, MetaState, NodeId, PartitionId, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::channels::Channels,
@@ -178,7 +176,7 @@ pub(crate) fn shared(nodes: &[&str]) -> Arc<Shared> {
         .collect();
     let shared = Shared::new(
         PeerId(1),
-        kotoba_consensus::placement::MetaGroup::new(meta, FeatureLevel::FIRST),
+        kotoba_placement::MetaGroup::new(meta, FeatureLevel::FIRST),
         Arc::default(),
         Metrics::default(),
     );

@@ -8,13 +8,13 @@ use std::{
 
 use bytes::Bytes;
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
-use kotoba_consensus::placement::database::{DatabaseId, LayoutId};
 use kotoba_db_cluster_proto::v1::{
     cluster_service_client::ClusterServiceClient, copy_service_client::CopyServiceClient,
     read_service_client::ReadServiceClient, replication_service_client::ReplicationServiceClient,
     transaction_service_client::TransactionServiceClient, user_service_client::UserServiceClient,
 };
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::database::{DatabaseId, LayoutId};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 

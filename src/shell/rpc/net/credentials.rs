@@ -3,7 +3,7 @@
 use std::fmt;
 
 use data_encoding::BASE64;
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_placement::database::DatabaseId;
 use tonic::{
     Request, Status,
     metadata::AsciiMetadataValue,

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use kotoba_consensus::placement::database::{DatabaseId, SYSTEM_NAME};
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::database::{DatabaseId, SYSTEM_NAME};
 
 /// The gRPC header with a [`DatabaseRef`]. Without it a call is for the default database.
 pub const HEADER: &str = "kotoba-database";

@@ -2,8 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-pub use kotoba_consensus::placement::{NodeId, PartitionId};
 use kotoba_graph::Operation;
+pub use kotoba_placement::{NodeId, PartitionId};
 
 use super::HealthProblem;
 

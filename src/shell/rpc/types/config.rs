@@ -9,8 +9,8 @@
 use std::{collections::HashMap, fmt, path::PathBuf, time::Duration};
 
 use kotoba_base::limits::{HIBERNATION_MAX, PARTITIONS_MAX, PROMISE_MAX};
-use kotoba_consensus::placement::REPLICATION_FACTOR_MAX;
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::REPLICATION_FACTOR_MAX;
 
 use super::cluster::{NodeId, NodeInfo};
 

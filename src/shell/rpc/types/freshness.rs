@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
-use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
+use kotoba_consensus::raft::ReadMode;
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::PartitionId;
 
 use super::Receipt;
 

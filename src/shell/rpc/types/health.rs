@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kotoba_consensus::placement::{
+use kotoba_placement::{
     MetaState,
     health::{HealthView, LinkFault, Sickness},
 };

@@ -12,7 +12,7 @@ mod role;
 pub mod settings;
 mod table;
 
-pub use kotoba_consensus::placement::health::{LinkFault, Sickness};
+pub use kotoba_placement::health::{LinkFault, Sickness};
 
 pub use self::{
     cluster::{

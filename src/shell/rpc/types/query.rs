@@ -1,8 +1,8 @@
 //! What can be asked of the graph, and how the answers look.
 
 use bytes::Bytes;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{Cid, Properties, Value};
+use kotoba_placement::PartitionId;
 
 /// A node or an edge in its current version.
 #[derive(Clone, Debug, PartialEq)]

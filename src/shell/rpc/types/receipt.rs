@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::Cid;
+use kotoba_placement::PartitionId;
 
 /// The answer to an operation that was carried out. Prints as the entity's CID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::{Register, Registers, absence};
 use kotoba_error::{ClusterError, ErrorCode};
+use kotoba_placement::{Register, Registers, absence};
 
 const ALLOW_CREATE_DATABASE: &str = "allow_create_database";
 const DEFAULT_RETENTION: &str = "default_retention";

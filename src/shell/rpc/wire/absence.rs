@@ -1,6 +1,6 @@
 //! The absent members in the answer to `ListMembers`. They travel as metadata: the released messages can get no new field.
 
-use kotoba_consensus::placement::NodeId;
+use kotoba_placement::NodeId;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// Has one value for each absent member: its name.

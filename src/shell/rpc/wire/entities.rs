@@ -1,9 +1,9 @@
 //! Entities, their versions and neighbours, queries and receipts as protobuf.
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_error::{ClusterError, ErrorCode};
 use kotoba_graph::{Change, Marks};
+use kotoba_placement::PartitionId;
 
 use super::{convert, errors};
 use crate::types::{Direction, Entity, EntityKind, Neighbor, Query, Receipt, Version};

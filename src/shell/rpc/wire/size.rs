@@ -64,9 +64,9 @@ fn field(length: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, ENTITY_BYTES_MAX};
-    use kotoba_consensus::placement::PartitionId;
     use kotoba_db_cluster_proto::v1;
     use kotoba_graph::Cid;
+    use kotoba_placement::PartitionId;
     use proptest::prelude::*;
     use prost::Message as _;
 

@@ -10,10 +10,7 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{PartitionId, absence, manager::PartitionManager},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
 use kotoba_graph::{Cid, Operation, OperationDetails};
 use kotoba_node::{
     launch::{self, Loader},
@@ -23,6 +20,7 @@ use kotoba_node::{
     },
     writes::Session,
 };
+use kotoba_placement::{PartitionId, PeerIdExt as _, absence, manager::PartitionManager};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{channels::Channels, credentials::Credentials, secret::ClusterSecret, tls::Tls},
@@ -35,7 +33,7 @@ use kotoba_rpc::{
     },
     wire::convert,
 };
-use kotoba_storage::graph_store::{BufferedStore, GraphStore};
+use kotoba_store::graph_store::{BufferedStore, GraphStore};
 use tokio::task::JoinHandle;
 
 use super::{
@@ -77,7 +75,7 @@ struct Settings {
     max_feature_level: FeatureLevel,
     rebuild_after: Setting<Option<Duration>>,
     #[cfg(madsim)]
-    archive: Option<kotoba_session::ArchiveConfig>,
+    archive: Option<kotoba_coordinator::ArchiveConfig>,
     #[cfg_attr(madsim, expect(dead_code, reason = "simulated nodes serve no drivers"))]
     bolt: Option<SocketAddr>,
 }
@@ -114,7 +112,7 @@ pub struct KotobaClusterBuilder {
     max_feature_level: FeatureLevel,
     rebuild_after: Setting<Option<Duration>>,
     #[cfg(madsim)]
-    archive: Option<kotoba_session::ArchiveConfig>,
+    archive: Option<kotoba_coordinator::ArchiveConfig>,
     bolt: Option<SocketAddr>,
 }
 
@@ -202,7 +200,7 @@ impl KotobaClusterBuilder {
 
     #[cfg(madsim)]
     #[doc(hidden)]
-    pub fn archive(self, archive: kotoba_session::ArchiveConfig) -> Self {
+    pub fn archive(self, archive: kotoba_coordinator::ArchiveConfig) -> Self {
         Self { archive: Some(archive), ..self }
     }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use kotoba_coordinator::TransactionManager;
 use kotoba_node::users::Login;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::DatabaseRef,
     types::{Bookmark, QueryOptions, Table},
 };
-use kotoba_session::TransactionManager;
 use tokio::time::Instant;
 
 use super::{Parameters, Transaction};

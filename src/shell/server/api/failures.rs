@@ -7,7 +7,8 @@ use std::{
 };
 
 use kotoba_base::InsertAll as _;
-use kotoba_consensus::{placement::gossip::Health, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::gossip::Health;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},

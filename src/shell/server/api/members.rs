@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_consensus::placement::gossip::Health;
+use kotoba_placement::gossip::Health;
 use kotoba_rpc::types::cluster::{ClusterEvent, ClusterStats, NodeId};
 use tokio::time::Instant;
 

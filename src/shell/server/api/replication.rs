@@ -6,12 +6,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Cid, Operation, OperationDetails};
+use kotoba_placement::{PartitionId, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,
@@ -122,7 +120,7 @@ impl ReplicationManager {
     }
 
     /// Records that `node` is suspected to have failed: it counts as suspected until it is seen
-    /// again. If [`rebalance`](kotoba_consensus::placement::manager::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
+    /// again. If [`rebalance`](kotoba_placement::manager::PartitionManager::rebalance) follows, its replicas are rebuilt on the other nodes as soon as
     /// gossip holds it failed, without the usual delay. A node that is alive keeps them.
     ///
     /// # Errors

@@ -6,9 +6,9 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, limits::EVENTS_MAX};
-use kotoba_consensus::placement::{PartitionId, manager::PartitionManager};
 use kotoba_graph::{Change, GraphOperation, Marks, single::Extras};
 use kotoba_node::writes::{Session, Write};
+use kotoba_placement::{PartitionId, manager::PartitionManager};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::{

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use kotoba_coordinator as txn;
 use kotoba_node::users::Login;
 use kotoba_query::{
     Counted, CsvFiles, EntityKind, EntityRef, Expansion, Failure, Fragment, Graph, Hop, Index, Map, Monitor,
@@ -14,7 +15,6 @@ use kotoba_rpc::{
     net::database::DatabaseRef,
     types::{Bookmark, QueryOptions, Table},
 };
-use kotoba_session as txn;
 
 use super::{Database, cluster::KotobaCluster};
 
@@ -311,7 +311,7 @@ impl KotobaCluster {
 
 #[cfg(test)]
 mod tests {
-    use kotoba_consensus::placement::NodeId;
+    use kotoba_placement::NodeId;
     use kotoba_query::Value;
     use kotoba_rpc::types::ClusterConfig;
 

@@ -3,15 +3,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{
-        LevelCommand, MetaOutcome, MetaState, NodeId,
-        absence::{AbsenceDetector, Observation, Presence, Verdict},
-        gossip::Health,
-    },
-    raft::{GroupId, PeerId},
-};
+use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_db_cluster_proto::v1;
+use kotoba_placement::{
+    LevelCommand, MetaOutcome, MetaState, NodeId,
+    absence::{AbsenceDetector, Observation, Presence, Verdict},
+    gossip::Health,
+};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,

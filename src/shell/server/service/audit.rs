@@ -9,10 +9,10 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use kotoba_coordinator::supervision::activity::{Client, Protocol};
 use kotoba_query::{Map, outline};
 use kotoba_rpc::wire::json::to_json;
 use kotoba_runtime::clock;
-use kotoba_session::supervision::activity::{Client, Protocol};
 use serde::Serialize;
 use serde_json::Value as Json;
 

@@ -1,11 +1,9 @@
 //! What clients are told of the cluster: its nodes, and who holds and leads what.
 
-use kotoba_consensus::{
-    placement::{MetaGroup, MetaState, PartitionId, ReplicaPlace},
-    raft::{GroupId, PeerId},
-};
+use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::routing::{Router, Routing};
+use kotoba_placement::{MetaGroup, MetaState, PartitionId, PeerIdExt as _, ReplicaPlace};
 use kotoba_rpc::error::ClusterError;
 
 use super::Services;

@@ -9,16 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kotoba_base::limits::{APPEND_BYTES_MAX, APPEND_ENTRIES_MAX};
-use kotoba_consensus::{
-    placement::{ClusterId, MetaState, NodeId, PartitionId},
-    raft::{
-        Append, AppendOutcome, Ballot, Body, CampaignReason, Configuration, ConfigurationEntry, EntryRange,
-        GroupId, Index, Message, Position, ReplicaId, RoleKind, Round, Term, TermRuns, VoteAsk,
-    },
+use kotoba_consensus::raft::{
+    Append, AppendOutcome, Ballot, Body, CampaignReason, Configuration, ConfigurationEntry, EntryRange,
+    GroupId, Index, Message, Position, ReplicaId, RoleKind, Round, Term, TermRuns, VoteAsk,
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Command as GraphCommand, Execute, RequestId};
 use kotoba_node::handle::{Command, of_request};
+use kotoba_placement::{ClusterId, MetaState, NodeId, PartitionId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{convert, errors},
@@ -163,7 +161,7 @@ fn resolve(
     group: GroupId,
     node: &str,
     (from, to): (u64, u64),
-    own: impl Fn(&kotoba_consensus::placement::GroupDescriptor) -> Option<ReplicaId>,
+    own: impl Fn(&kotoba_placement::GroupDescriptor) -> Option<ReplicaId>,
 ) -> Result<Ends, ClusterError> {
     let peer = member(meta, node)?;
     let missing = |whose: &str| {
@@ -265,7 +263,7 @@ fn payload_of(
 
 #[cfg(test)]
 mod tests {
-    use kotoba_consensus::placement::{GenesisMember, Incarnation};
+    use kotoba_placement::{GenesisMember, Incarnation};
 
     use super::*;
 
@@ -342,7 +340,7 @@ mod tests {
         };
         let meta =
             MetaState::genesis(&[member("a", 1), member("b", 2)], 2, 2).expect("a cluster can begin so");
-        let own = |descriptor: &kotoba_consensus::placement::GroupDescriptor| {
+        let own = |descriptor: &kotoba_placement::GroupDescriptor| {
             descriptor.replica_at(kotoba_consensus::raft::PeerId(1))
         };
         let ends = resolve(&meta, GroupId::META, "b", (0, 0), own).expect("both are members");

@@ -13,10 +13,7 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{GroupDescriptor, PartitionId, ReplicaPlace, database::LayoutId},
-    raft::{GroupId, Index, ReplicaId},
-};
+use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::Command as Entry;
 use kotoba_node::{
@@ -26,6 +23,9 @@ use kotoba_node::{
     },
     routing::Router,
     state::views::BACKGROUND,
+};
+use kotoba_placement::{
+    GroupDescriptor, GroupIdExt as _, PartitionId, PeerIdExt as _, ReplicaPlace, database::LayoutId,
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

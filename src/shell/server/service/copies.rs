@@ -1,11 +1,9 @@
 //! The gRPC service that loads backups and batches, and sends states to replicas that have lost theirs.
 
-use kotoba_consensus::{
-    placement::database::LayoutId,
-    raft::{GroupId, Index},
-};
+use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_db_cluster_proto::v1::{self, copy_service_server::CopyService};
 use kotoba_node::handle::calls::Call;
+use kotoba_placement::database::LayoutId;
 use tonic::{Request, Response, Status};
 
 use super::{Answers, Services, access::Permit, answer};

@@ -61,10 +61,10 @@ impl Services {
 #[cfg(not(madsim))]
 fn delete_folders(
     data_dir: &std::path::Path,
-    directory: &kotoba_consensus::placement::database::Directory,
+    directory: &kotoba_placement::database::Directory,
 ) -> std::io::Result<()> {
-    use kotoba_consensus::placement::database::LayoutId;
-    use kotoba_session::Databases;
+    use kotoba_coordinator::Databases;
+    use kotoba_placement::database::LayoutId;
 
     let (all, mut layouts) = (data_dir.join(Databases::FOLDER), vec![LayoutId::GENESIS]);
     if all.try_exists()? {

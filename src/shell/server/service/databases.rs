@@ -6,13 +6,13 @@ use std::{
     sync::{Arc, MutexGuard},
 };
 
-use kotoba_consensus::placement::database::{DatabaseId, LayoutId};
+use kotoba_coordinator::TransactionManager;
 use kotoba_node::{queue::Queue, reads::Reads, users::Login};
+use kotoba_placement::database::{DatabaseId, LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::database::{self, DatabaseRef},
 };
-use kotoba_session::TransactionManager;
 use tonic::{Request, codegen::http, metadata::MetadataMap};
 
 use super::{Services, Serving};

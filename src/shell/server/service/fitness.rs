@@ -1,6 +1,7 @@
 //! Which nodes clients should use.
 
-use kotoba_consensus::{placement::Duty, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::{Duty, PeerIdExt as _};
 use kotoba_rpc::wire::errors::UNFIT_KEY;
 use tonic::{Response, metadata::MetadataValue};
 

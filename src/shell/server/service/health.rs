@@ -10,11 +10,9 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kotoba_consensus::{
-    placement::{PartitionId, database::LayoutId, health::Sickness},
-    raft::{GroupId, ReadMode},
-};
+use kotoba_consensus::raft::{GroupId, ReadMode};
 use kotoba_node::handle::{ReadUntil, status::GroupStatus};
+use kotoba_placement::{GroupIdExt as _, PartitionId, PeerIdExt as _, database::LayoutId, health::Sickness};
 use kotoba_rpc::error::ErrorCode;
 use tokio::time::{Instant, timeout};
 use tonic::service::RoutesBuilder;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::placement::{LevelCommand, Member};
 use kotoba_node::data_dir::identity::format_of;
+use kotoba_placement::{LevelCommand, Member};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::Services;

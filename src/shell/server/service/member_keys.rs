@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{Incarnation, LevelCommand, Member, MemberStatus, Register, RegisterChange},
-    raft::{GroupId, PeerId},
-};
+use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_node::{data_dir::node_key::PublicKey, peers::MemberKeys};
+use kotoba_placement::{Incarnation, LevelCommand, Member, MemberStatus, Register, RegisterChange};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use tokio::time::sleep;
 

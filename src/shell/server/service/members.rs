@@ -8,15 +8,7 @@ use std::{
 };
 
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
-use kotoba_consensus::{
-    placement::{
-        Duty, GroupDescriptor, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding, PartitionId,
-        Plan, ReplicaPlace,
-        database::LayoutId,
-        gossip::{Health, MemberLiveness},
-    },
-    raft::{GroupId, PeerId, ReadMode, ReplicaId},
-};
+use kotoba_consensus::raft::{GroupId, PeerId, ReadMode, ReplicaId};
 use kotoba_db_cluster_proto::v1::{self, cluster_service_client::ClusterServiceClient};
 use kotoba_node::{
     handle::{
@@ -24,6 +16,12 @@ use kotoba_node::{
         status::{GroupFault, name_of},
     },
     routing::Route,
+};
+use kotoba_placement::{
+    Duty, GroupDescriptor, GroupIdExt as _, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding,
+    PartitionId, PeerIdExt as _, Plan, ReplicaPlace,
+    database::LayoutId,
+    gossip::{Health, MemberLiveness},
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

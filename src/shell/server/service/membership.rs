@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{
-        ClusterId, Incarnation, LevelCommand, LevelRefusal, MemberStatus, MetaCommand, MetaOutcome,
-        MetaRefusal, MetaState, NodeId,
-    },
-    raft::PeerId,
-};
+use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::{
     bootstrap::{TIE_BREAKER, is_final, join_subject},
     data_dir::{identity::Membership, node_key::PublicKey},
     handle::NodeHandle,
     peers::{GoneReason, PROTOCOL_VERSION},
+};
+use kotoba_placement::{
+    ClusterId, Incarnation, LevelCommand, LevelRefusal, MemberStatus, MetaCommand, MetaOutcome, MetaRefusal,
+    MetaState, NodeId, PeerIdExt as _,
 };
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -428,7 +426,7 @@ impl Joiner {
 
 #[cfg(test)]
 mod tests {
-    use kotoba_consensus::placement::GenesisMember;
+    use kotoba_placement::GenesisMember;
 
     use super::*;
 

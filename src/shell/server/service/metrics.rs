@@ -12,19 +12,17 @@ use std::{
 
 use futures_util::future::join_all;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{MetaState, PartitionId, health::HealthView},
-    raft::{GroupId, PeerId, RoleKind},
-};
+use kotoba_consensus::raft::{GroupId, PeerId, RoleKind};
+use kotoba_coordinator::{ArchiveStatus, Databases};
 use kotoba_graph::history::Usage;
 use kotoba_node::{
     handle::{NodeHandle, status::GroupStatus},
     peers::PeerCounters,
 };
+use kotoba_placement::{MetaState, PartitionId, health::HealthView};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, process, tasks};
-use kotoba_session::{ArchiveStatus, Databases};
-use kotoba_storage::graph_store::StoreFigures;
+use kotoba_store::graph_store::StoreFigures;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, prometheus_text},

@@ -49,10 +49,8 @@ use std::{
 };
 
 use kotoba_base::limits::{ANSWER_MESSAGE_BYTES_MAX, GRPC_MESSAGE_BYTES_MAX};
-use kotoba_consensus::{
-    placement::{NodeId, database::LayoutId},
-    raft::GroupId,
-};
+use kotoba_consensus::raft::GroupId;
+use kotoba_coordinator::{Databases, TransactionManager};
 use kotoba_db_cluster_proto::{
     DESCRIPTORS,
     v1::{
@@ -69,11 +67,11 @@ use kotoba_node::{
     users::Users,
     writes::OwnSession,
 };
+use kotoba_placement::{NodeId, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::errors::status as refused,
 };
-use kotoba_session::{Databases, TransactionManager};
 use tokio::{sync::Notify, time::Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};

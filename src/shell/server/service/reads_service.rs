@@ -9,10 +9,7 @@ use kotoba_base::{
         ANSWER_BYTES_MAX, ANSWER_NEIGHBORS_MAX, GROUPS_PER_NODE_MAX, STREAM_IN_FLIGHT_MAX, STREAM_READS_MAX,
     },
 };
-use kotoba_consensus::{
-    placement::PartitionId,
-    raft::{GroupId, Index, ReadMode},
-};
+use kotoba_consensus::raft::{GroupId, Index, ReadMode};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Kind, read::IfTruncated};
 use kotoba_node::{
@@ -23,6 +20,7 @@ use kotoba_node::{
     },
     state::local,
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::{

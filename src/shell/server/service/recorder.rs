@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use kotoba_base::limits::SLOW_STATEMENT_BYTES_MAX;
+use kotoba_coordinator::{Databases, statement::session::Session, supervision::activity::Client};
 use kotoba_node::handle::calls::{Call, Ending};
 use kotoba_query::{Error, Map, outline};
-use kotoba_session::{Databases, statement::session::Session, supervision::activity::Client};
 use tokio::time::Instant;
 
 use super::{

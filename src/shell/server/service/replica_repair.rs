@@ -7,15 +7,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_consensus::{
-    placement::{MetaGroup, PartitionId},
-    raft::{GroupId, ReplicaId},
-};
+use kotoba_consensus::raft::{GroupId, ReplicaId};
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::{
     data_dir::identity::Identity,
     handle::{Command, status::name_of},
 };
+use kotoba_placement::{MetaGroup, PartitionId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,

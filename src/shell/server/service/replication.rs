@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kotoba_consensus::{placement::NodeId, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1::{self, replication_service_server::ReplicationService};
+use kotoba_placement::NodeId;
 use kotoba_rpc::net;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};

@@ -7,16 +7,17 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::{placement::PartitionId, raft::ReadMode};
+use kotoba_consensus::raft::ReadMode;
+use kotoba_coordinator::{Databases, TransactionManager};
 use kotoba_node::{
     handle::{Command, ReadUntil, of_request},
     queue::Queue,
     routing::Router,
     state::graph_dir,
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, tasks};
-use kotoba_session::{Databases, TransactionManager};
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
 

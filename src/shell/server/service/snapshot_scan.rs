@@ -1,10 +1,10 @@
 //! Scans a partition at a timestamp, so that an export of many pages and partitions is one state of the graph.
 
 use futures_util::future::try_join_all;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Block, Cid, Kind, Marks, mvcc::Found};
 use kotoba_node::reads::context::ReadContext;
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::EntityKind,

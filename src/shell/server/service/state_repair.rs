@@ -6,10 +6,7 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::{
-    placement::database::LayoutId,
-    raft::{GroupId, Index, Position},
-};
+use kotoba_consensus::raft::{GroupId, Index, Position};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::snapshot::SnapshotHeader;
 use kotoba_node::{
@@ -21,6 +18,7 @@ use kotoba_node::{
     reads::remote::blocking,
     routing::Router,
 };
+use kotoba_placement::{GroupIdExt as _, database::LayoutId};
 use kotoba_rpc::{error::ClusterError, wire::errors};
 use kotoba_runtime::fs::File;
 use tokio::time::{Instant, sleep, timeout};

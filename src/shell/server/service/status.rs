@@ -3,15 +3,13 @@
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{MetaState, PartitionId, database::LayoutId},
-    raft::{GroupId, PeerId, RoleKind},
-};
+use kotoba_consensus::raft::{GroupId, PeerId, RoleKind};
 use kotoba_db_cluster_proto::v1;
 use kotoba_node::handle::{
     Shared,
     status::{GroupStatus, name_of},
 };
+use kotoba_placement::{MetaState, PartitionId, PeerIdExt as _, database::LayoutId};
 use kotoba_rpc::{
     error::ClusterError,
     net,

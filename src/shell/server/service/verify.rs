@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use kotoba_base::limits::VERIFY_ROWS_MAX;
-use kotoba_consensus::{placement::PartitionId, raft::Index};
+use kotoba_consensus::raft::Index;
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Command, VerifyId};
 use kotoba_node::{
@@ -15,6 +15,7 @@ use kotoba_node::{
     routing::Route,
     state::views::{BACKGROUND, VerifyView},
 };
+use kotoba_placement::PartitionId;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net,

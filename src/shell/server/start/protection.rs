@@ -5,14 +5,14 @@
 
 use std::{future::pending, time::Duration};
 
-use kotoba_consensus::placement::Register;
+use kotoba_coordinator::TransactionManager;
 use kotoba_node::data_dir::identity;
+use kotoba_placement::Register;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::secret::ClusterSecret,
 };
 use kotoba_runtime::fs;
-use kotoba_session::TransactionManager;
 use tokio::time::sleep;
 
 use super::NodeConfig;

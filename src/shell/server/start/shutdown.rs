@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use kotoba_consensus::placement::health::TICK;
 use kotoba_node::handle::Command;
+use kotoba_placement::health::TICK;
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep_until, timeout},

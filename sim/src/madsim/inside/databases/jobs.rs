@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use kotoba_db_cluster::placement::GroupIdExt as _;
 use kotoba_db_cluster::{
     client::Client,
     placement::database::LayoutId,

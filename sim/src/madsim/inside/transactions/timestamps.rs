@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kotoba_db_cluster::placement::GroupIdExt as _;
 use kotoba_db_cluster::{
     placement::database::INDEX_GAP,
     probe::Event,

@@ -1,6 +1,6 @@
 //! Feature level 4: what single operations tell, what partitions do for constraints, and states below a number.
 
-use kotoba_storage::graph_store::{Batch, clear_prefix};
+use kotoba_store::graph_store::{Batch, clear_prefix};
 
 use super::*;
 use crate::{

@@ -10,7 +10,7 @@ use std::{
 use kotoba_graph::{Block, Cid, EdgeBlock, Generation, Marks, bulk::Item};
 use kotoba_node::backup::{BackupWriter, Shape};
 use kotoba_rpc::error::ClusterError;
-use kotoba_storage::sort::{Sorted, Sorter};
+use kotoba_store::sort::{Sorted, Sorter};
 use serde::{Deserialize, Serialize};
 
 use super::{SORT_LIMITS, decode, encode, nodes::Names, unsortable};

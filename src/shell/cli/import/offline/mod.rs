@@ -22,7 +22,7 @@ use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     types::config::ClusterConfig,
 };
-use kotoba_storage::sort::SortLimits;
+use kotoba_store::sort::SortLimits;
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use kotoba_graph::{Cid, bulk::Item};
 use kotoba_node::backup::{BackupWriter, Shape};
 use kotoba_rpc::error::ClusterError;
-use kotoba_storage::sort::{Sorted, Sorter};
+use kotoba_store::sort::{Sorted, Sorter};
 
 use super::{SORT_LIMITS, decode, encode, unsortable};
 use crate::{

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, fs};
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_graph::{Cid, EdgeBlock, Generation, Properties, bulk, cut::Cut};
 use kotoba_node::backup::{file_name, inspect};
+use kotoba_placement::PartitionId;
 use proptest::{collection::vec, prelude::*};
 
 use super::*;

@@ -20,11 +20,9 @@ use std::{
 
 use data_encoding::BASE64;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{
-        ClusterId, DecodeError, GenesisError, GenesisMember, Incarnation, MetaGroup, MetaState, NodeId,
-    },
-    raft::PeerId,
+use kotoba_consensus::raft::PeerId;
+use kotoba_placement::{
+    ClusterId, DecodeError, GenesisError, GenesisMember, Incarnation, MetaGroup, MetaState, NodeId,
 };
 use kotoba_rpc::error::{ClusterError, ErrorCode, unless_full};
 use kotoba_runtime::{fs, random};

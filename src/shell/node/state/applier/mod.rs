@@ -13,17 +13,13 @@ use std::{
 };
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{
-    placement::{MetaGroup, MetaState, database::LayoutId},
-    raft::{GroupId, GroupMap, Index, Position},
-};
+use kotoba_consensus::raft::{GroupId, GroupMap, Index, Position};
 use kotoba_graph::{SharedLiveNodes, VerifyId, seal::Seal, snapshot::ImportError};
+use kotoba_placement::{MetaGroup, MetaState, database::LayoutId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_runtime::{fs, thread::Inbox};
-use kotoba_storage::{
-    graph_store::{GraphStore, StoreError},
-    wal::Entry,
-};
+use kotoba_storage::wal::Entry;
+use kotoba_store::graph_store::{GraphStore, StoreError};
 use kotoba_txn::Timestamp;
 
 use super::{

@@ -7,15 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use kotoba_consensus::{placement::MetaCommand, raft::PeerId};
+use kotoba_consensus::raft::PeerId;
 use kotoba_graph::{
     self as graph, Command, GraphMachine, RequestId,
     testing::{Failing, create_node},
 };
-use kotoba_storage::{
-    graph_store::{self, KeyRange, MemoryStore, MemoryView, Order, ReadView, Visitor},
-    wal::EntryKind,
-};
+use kotoba_placement::MetaCommand;
+use kotoba_storage::wal::EntryKind;
+use kotoba_store::graph_store::{self, KeyRange, MemoryStore, MemoryView, Order, ReadView, Visitor};
 
 use super::*;
 use crate::{

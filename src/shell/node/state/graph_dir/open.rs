@@ -12,7 +12,7 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_graph::{self as graph, GraphMachine, watch::CachingStore};
 use kotoba_rpc::types::config::StoreTuning;
-use kotoba_storage::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore};
+use kotoba_store::graph_store::{FjallStore, GraphStore, StoreError, TablesOptions, TablesStore};
 use tokio::time::Instant;
 
 use super::{LIVING_SHARE, OLD, TABLES};

@@ -9,9 +9,9 @@ use std::{
     sync::Arc,
 };
 
-use kotoba_consensus::placement::PartitionId;
 use kotoba_db_cluster_proto::v1::{self, ClientResponse};
 use kotoba_graph::{Cid, single::UNDECIDED};
+use kotoba_placement::PartitionId;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use kotoba_txn::Timestamp;
 

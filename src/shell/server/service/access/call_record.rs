@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use kotoba_consensus::placement::database::DEFAULT_NAME;
 use kotoba_node::users::Login;
+use kotoba_placement::database::DEFAULT_NAME;
 use kotoba_rpc::{
     net::{client_address, database},
     wire::errors::CODE_KEY,

@@ -3,8 +3,8 @@
 use std::task::{Context, Poll};
 
 use futures_util::future::{BoxFuture, Either};
-use kotoba_consensus::placement::{Incarnation, database::LayoutId};
 use kotoba_node::users::Login;
+use kotoba_placement::{Incarnation, database::LayoutId};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::{

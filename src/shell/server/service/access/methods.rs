@@ -68,7 +68,8 @@ mod tests {
 
     #[test]
     fn every_method_is_classified() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../proto/proto/kotoba/cluster/v1/cluster.proto");
+        let file =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../../proto/proto/kotoba/cluster/v1/cluster.proto");
         let (text, mut service, mut paths) = (std::fs::read_to_string(file).unwrap(), "", Vec::new());
         for line in text.lines() {
             match Vec::from_iter(line.split([' ', '(']).filter(|word| !word.is_empty()))[..] {

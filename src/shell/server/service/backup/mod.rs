@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use futures_util::stream;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{placement::Register, raft::ReadMode};
+use kotoba_consensus::raft::ReadMode;
 use kotoba_db_cluster_proto::v1;
 use kotoba_isolation::constraints::catalogue::Catalogue;
 use kotoba_node::{
@@ -14,6 +14,7 @@ use kotoba_node::{
     reads::remote,
     state::local::{BackupFormat, Frames},
 };
+use kotoba_placement::{PeerIdExt as _, Register};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     net::connection_state,

@@ -12,8 +12,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::placement::PartitionId;
 use kotoba_node::state::local::BackupFormat;
+use kotoba_placement::PartitionId;
 use kotoba_txn::Timestamp;
 use tokio::time::Instant;
 

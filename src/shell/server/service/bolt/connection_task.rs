@@ -17,6 +17,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use kotoba_base::limits::{BOLT_LOG_ON_MAX, BOLT_STALL_MAX};
 use kotoba_bolt::{Connection, Limits, Request, Settings, Success};
+use kotoba_coordinator::{statement::results::Batch, supervision::drain::stopping};
 use kotoba_graph::Cid;
 use kotoba_isolation::{
     errors::failure,
@@ -26,7 +27,6 @@ use kotoba_node::users::Login;
 use kotoba_query::Error;
 use kotoba_rpc::net::Socket;
 use kotoba_runtime::{scheduler::Runner, tasks::JoinSet};
-use kotoba_session::{statement::results::Batch, supervision::drain::stopping};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

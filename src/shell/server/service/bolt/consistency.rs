@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kotoba_bolt::{Notification, Severity};
-use kotoba_consensus::placement::database::DatabaseId;
+use kotoba_coordinator::statement::options::INVALID_BOOKMARK;
+use kotoba_placement::database::DatabaseId;
 use kotoba_query::{Failure, Map, Value};
 use kotoba_rpc::{
     net::database::{qualified_id, split_id},
     types::{Bookmark, Freshness, QueryOptions, ReadLevel},
 };
-use kotoba_session::statement::options::INVALID_BOOKMARK;
 
 /// Drivers report this one at once, also when they ask for a routing table.
 const INVALID_ARGUMENT: &str = "Neo.ClientError.Statement.ArgumentError";

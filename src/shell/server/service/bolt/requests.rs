@@ -7,18 +7,18 @@ use kotoba_bolt::{
     Access, Credentials, Fetch, Notification, NotificationFilter, Request, RoutingTable, Run,
     TransactionOptions,
 };
-use kotoba_consensus::placement::database::{DEFAULT_NAME, SYSTEM_NAME};
+use kotoba_coordinator::{
+    TransactionManager,
+    statement::{options::BeginOptions, results::Batch, session::Session},
+    supervision::activity::{Client, Protocol},
+};
 use kotoba_isolation::errors::failure;
 use kotoba_node::{handle::calls::Call, users::Login};
+use kotoba_placement::database::{DEFAULT_NAME, SYSTEM_NAME};
 use kotoba_query::{Error, Failure, Map, Summary, Value};
 use kotoba_rpc::{
     net::{credentials, database::DatabaseRef},
     types::{QueryOptions, ReadLevel},
-};
-use kotoba_session::{
-    TransactionManager,
-    statement::{options::BeginOptions, results::Batch, session::Session},
-    supervision::activity::{Client, Protocol},
 };
 use tokio::time::Instant;
 

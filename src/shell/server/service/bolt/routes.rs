@@ -6,11 +6,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use kotoba_bolt::{Client, Route, RoutingTable};
-use kotoba_consensus::{
-    placement::{Duty, Member, health::Sickness},
-    raft::{GroupId, PeerId},
-};
+use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_node::routing::Router;
+use kotoba_placement::{Duty, Member, PeerIdExt as _, health::Sickness};
 use kotoba_query::{Failure, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},

@@ -2,19 +2,19 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use kotoba_coordinator::{
+    TransactionManager,
+    history::{
+        feed::{CHANGE_COLUMNS, FeedReader, change_row},
+        point_in_time,
+    },
+};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::history::{ChangeEvent, FeedPosition};
 use kotoba_isolation::memory::Reservation;
 use kotoba_rpc::{
     error::ClusterError,
     wire::{errors, statements::datum},
-};
-use kotoba_session::{
-    TransactionManager,
-    history::{
-        feed::{CHANGE_COLUMNS, FeedReader, change_row},
-        point_in_time,
-    },
 };
 use prost::Message as _;
 use tokio::{

@@ -7,8 +7,8 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use kotoba_base::limits::PAGE_STATEMENT_MAX;
+use kotoba_coordinator::history::commits::{CommitGroup, CommitQuery, Side};
 use kotoba_query::temporal;
-use kotoba_session::history::commits::{CommitGroup, CommitQuery, Side};
 use kotoba_txn::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};

@@ -10,8 +10,8 @@ use axum::{
     http::{StatusCode, header, request::Parts, uri::Authority},
 };
 use kotoba_base::limits::{PAGE_STATEMENT_MAX, STATEMENT_BYTES_MAX};
-use kotoba_consensus::placement::database::DatabaseId;
 use kotoba_node::users::Login;
+use kotoba_placement::database::DatabaseId;
 use kotoba_rpc::{
     net::{
         self,

@@ -7,13 +7,13 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use kotoba_base::limits::PAGE_STATEMENT_MAX;
-use kotoba_node::handle::calls::Call;
-use kotoba_query::{Description, Effect, Error, Failure, Kind, Map, Value};
-use kotoba_rpc::{net, wire::json::from_json};
-use kotoba_session::{
+use kotoba_coordinator::{
     statement::{options::BeginOptions, session::Session},
     supervision::activity::{Client, Protocol},
 };
+use kotoba_node::handle::calls::Call;
+use kotoba_query::{Description, Effect, Error, Failure, Kind, Map, Value};
+use kotoba_rpc::{net, wire::json::from_json};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;

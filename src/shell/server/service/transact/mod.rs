@@ -7,10 +7,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use kotoba_base::limits::ANSWER_BYTES_MAX;
-use kotoba_consensus::placement::database::LayoutId;
+use kotoba_coordinator::{
+    TransactionManager,
+    statement::{options::BeginOptions, results::Batch, session::Session},
+    supervision::{
+        activity::{Client, Protocol},
+        drain::stopping,
+    },
+};
 use kotoba_db_cluster_proto::v1::{self, transact_request::What as Asked, transact_response::What as Answer};
 use kotoba_isolation::{errors::failure, memory::LARGE_ENCODED_BYTES};
 use kotoba_node::handle::{Shared, calls::Call};
+use kotoba_placement::database::LayoutId;
 use kotoba_query::{Description, Error, Failure, Map, Share, Summary, Value};
 use kotoba_rpc::{
     error::ClusterError,
@@ -22,14 +30,6 @@ use kotoba_rpc::{
     },
 };
 use kotoba_runtime::scheduler::RunnerHandle;
-use kotoba_session::{
-    TransactionManager,
-    statement::{options::BeginOptions, results::Batch, session::Session},
-    supervision::{
-        activity::{Client, Protocol},
-        drain::stopping,
-    },
-};
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tonic::{Request, Status, Streaming};

@@ -1,0 +1,272 @@
+//! The bytes of the meta group: its state in snapshots and answers to joining nodes, its commands
+//! in the log.
+//!
+//! A version byte, then postcard. What is decoded is checked before anyone sees it: bytes that a
+//! remote or a disk chose give an error, never a state that breaks its own promises. States of earlier
+//! versions are read ([`version_1`]); commands have had one version, to which new ones are added.
+
+mod version_1;
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+use core::fmt;
+
+use kotoba_base::{
+    InsertAll as _,
+    limits::{MEMBERS_MAX, PARTITIONS_MAX},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{
+    GroupDescriptor, MEMBERS_REMEMBERED_MAX, MemberStatus, MetaCommand, MetaState, NODES_MAX, NodeId,
+    PartitionMap, REPLICATION_FACTOR_MAX, meta::members::is_zone,
+};
+use crate::tie_breaker::serial;
+use kotoba_consensus::raft::GroupId;
+
+const STATE_VERSION: u8 = 2;
+/// The same, and the zones behind it: written only where there are any.
+const STATE_VERSION_WITH_ZONES: u8 = 3;
+const COMMAND_VERSION: u8 = 1;
+/// Numbers that are given out one by one never get here: they leave room to count on.
+const NUMBER_MAX: u64 = u64::MAX >> 1;
+
+/// Why bytes stand for no state or command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecodeError {
+    /// They begin with a version that is not known here.
+    Version(Option<u8>),
+    /// They are not what that version writes.
+    Malformed,
+    /// They say what cannot be: the text names what.
+    Contradiction(&'static str),
+}
+
+impl fmt::Display for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Version(Some(version)) => write!(f, "format version {version} is not known here"),
+            Self::Version(None) => f.write_str("there are no bytes"),
+            Self::Malformed => f.write_str("the bytes are not what the format says"),
+            Self::Contradiction(what) => write!(f, "the bytes contradict themselves: {what}"),
+        }
+    }
+}
+
+impl core::error::Error for DecodeError {}
+
+impl MetaState {
+    /// The bytes that stand for this state. Equal states have equal bytes.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        match self.zones.is_empty() {
+            true => encode(STATE_VERSION, self),
+            false => encode(STATE_VERSION_WITH_ZONES, &(self, &self.zones)),
+        }
+    }
+
+    /// The state that `bytes` stand for.
+    ///
+    /// # Errors
+    /// Where they stand for none.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let state: Self = match bytes.first() {
+            Some(&version_1::VERSION) => decode::<version_1::State>(version_1::VERSION, bytes)?.into(),
+            Some(&STATE_VERSION_WITH_ZONES) => {
+                let (state, zones): (Self, BTreeMap<_, _>) = decode(STATE_VERSION_WITH_ZONES, bytes)?;
+                if zones.is_empty() {
+                    return Err(DecodeError::Contradiction("zones are told of, and there are none"));
+                }
+                Self { zones, ..state }
+            }
+            Some(_) | None => decode(STATE_VERSION, bytes)?,
+        };
+        if [state.next_peer, state.next_replica, state.map.epoch]
+            .into_iter()
+            .any(|number| number > NUMBER_MAX)
+        {
+            return Err(DecodeError::Contradiction("a number is out of range"));
+        }
+        state.check().map_err(DecodeError::Contradiction)?;
+        Ok(state)
+    }
+
+    /// A number that differs where states differ, to be compared between replicas.
+    #[must_use]
+    pub fn digest(&self) -> u128 {
+        xxh3_128(&self.encode())
+    }
+
+    /// What every state promises; [`MetaState::apply`] keeps it.
+    pub(super) fn check(&self) -> Result<(), &'static str> {
+        self.check_members()?;
+        check_map_shape(&self.map, self.replication_factor)?;
+        self.check_replicas()
+    }
+
+    fn check_members(&self) -> Result<(), &'static str> {
+        let (mut names, mut incarnations) = (BTreeSet::new(), BTreeSet::new());
+        if self.members.len() > MEMBERS_REMEMBERED_MAX {
+            return Err("more members than are remembered");
+        }
+        for (peer, member) in &self.members {
+            if serial(*peer) == 0 || serial(*peer) >= self.next_peer {
+                return Err("a member has a number that was never given out");
+            }
+            if !member.node.is_valid() || super::meta::check_address(&member.address).is_err() {
+                return Err("a member's name or address is not valid");
+            }
+            if !incarnations.insert(member.incarnation) {
+                return Err("two members have the same data directory");
+            }
+            if member.status == MemberStatus::Active && !names.insert(&member.node) {
+                return Err("two active members have the same name");
+            }
+        }
+        if names.is_empty() || names.len() + self.announced.len() > NODES_MAX {
+            return Err("no active member, or too many");
+        }
+        let is_there = |(node, zone): (&NodeId, &String)| names.contains(node) && is_zone(zone);
+        if !self.zones.iter().all(is_there) {
+            return Err("a zone's name is not valid, or it is nobody's");
+        }
+        if self.voting().next().is_none() {
+            return Err("no member's replicas vote");
+        }
+        for (node, announcement) in &self.announced {
+            let valid = node.is_valid() && super::meta::check_address(&announcement.address).is_ok();
+            if !valid || names.contains(node) {
+                return Err("an announced node's name or address is not valid, or it is a member");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_replicas(&self) -> Result<(), &'static str> {
+        let mut replicas = BTreeSet::new();
+        for group in &self.map.groups {
+            let mut peers = BTreeSet::new();
+            for place in group.places() {
+                if place.replica.0 == 0 || place.replica.0 >= self.next_replica {
+                    return Err("a replica has a number that was never given out");
+                }
+                if !replicas.insert(place.replica) {
+                    return Err("two replicas have the same number");
+                }
+                if !self.members.contains_key(&place.peer) {
+                    return Err("a replica lives in no member");
+                }
+                let is_retired = group.retired.contains(place);
+                // One that is let go of may have its successor beside it.
+                let stays = group.replica_at(place.peer).is_some_and(|at| !group.changing.contains(&at));
+                if (!is_retired && !peers.insert(place.peer)) || (is_retired && stays) {
+                    return Err("two replicas of a group live in one member");
+                }
+            }
+            self.check_desired(group)?;
+        }
+        Ok(())
+    }
+
+    fn check_desired(&self, group: &GroupDescriptor) -> Result<(), &'static str> {
+        let mut desired = group.replicas.iter().chain(&group.learners);
+        if desired.any(|place| self.members[&place.peer].status != MemberStatus::Active) {
+            return Err("a replica should live in a member that does not count any more");
+        }
+        let desired = group.desired();
+        let changing: BTreeSet<_> = group.changing.iter().insert_all();
+        if changing.len() < group.changing.len()
+            || !changing.iter().all(|replica| desired.is_member(**replica))
+        {
+            return Err("a replica is on its way that nobody wants, or twice");
+        }
+        Ok(())
+    }
+}
+
+fn check_map_shape(map: &PartitionMap, replication_factor: u32) -> Result<(), &'static str> {
+    if !(1..=PARTITIONS_MAX).contains(&map.partition_count) || map.epoch == 0 {
+        return Err("the partition count or the epoch is out of range");
+    }
+    if !(1..=REPLICATION_FACTOR_MAX).contains(&replication_factor) {
+        return Err("the replication factor is out of range");
+    }
+    let is_default = |group: &&GroupDescriptor| super::database::LayoutId::of(group.group).is_genesis();
+    // Repartitioning replaces all partitions of the genesis layout.
+    let is_replaced = map.groups.get(1).is_some_and(|group| !is_default(&group));
+    let partitions = if is_replaced { 0 } else { map.partition_count };
+    if map.groups.iter().filter(is_default).count() != partitions as usize + 1 {
+        return Err("there is not one group for each partition and the meta group");
+    }
+    if !map.groups.is_sorted_by(|first, second| first.group < second.group)
+        || map.groups[partitions as usize].group != GroupId(partitions)
+    {
+        return Err("the groups are not in order");
+    }
+    for group in &map.groups {
+        if group.data_voters().next().is_none() || group.replicas.len() + group.learners.len() > MEMBERS_MAX {
+            return Err("a group has no replica, or too many");
+        }
+        if group.retired.len() > MEMBERS_REMEMBERED_MAX || group.changing.len() > MEMBERS_MAX {
+            return Err("a group remembers more changes than there can be");
+        }
+    }
+    Ok(())
+}
+
+impl MetaCommand {
+    /// The bytes that stand for this command in the log.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        encode(COMMAND_VERSION, self)
+    }
+
+    /// The command that `bytes` stand for.
+    ///
+    /// # Errors
+    /// Where they stand for none.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let command: Self = decode(COMMAND_VERSION, bytes)?;
+        let members = match &command {
+            Self::GroupChanged { members, .. } => members.len(),
+            Self::Place { voters, learners, .. } => voters.len() + learners.len(),
+            Self::Settled { voters, learners, .. } => voters.len() + learners.len(),
+            Self::ReplaceNode { .. }
+            | Self::UpdateAddress { .. }
+            | Self::AnnounceNode { .. }
+            | Self::AddNode { .. }
+            | Self::AssignDuty { .. }
+            | Self::RemoveNode { .. }
+            | Self::ReplaceReplica { .. }
+            | Self::AssignZone { .. } => 0,
+        };
+        if members > MEMBERS_MAX {
+            return Err(DecodeError::Contradiction("a group with more members than one may have"));
+        }
+        Ok(command)
+    }
+}
+
+pub(super) fn encode(version: u8, value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, alloc::vec![version]).expect("numbers, texts and lists always encode")
+}
+
+pub(super) fn decode<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, DecodeError> {
+    let Some((&found, body)) = bytes.split_first() else {
+        return Err(DecodeError::Version(None));
+    };
+    if found != version {
+        return Err(DecodeError::Version(Some(found)));
+    }
+    match postcard::take_from_bytes(body) {
+        Ok((value, [])) => Ok(value),
+        Ok(_) | Err(_) => Err(DecodeError::Malformed),
+    }
+}
+
+#[cfg(test)]
+mod tests;

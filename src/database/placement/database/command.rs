@@ -1,0 +1,169 @@
+//! The commands that change the [directory](super::Directory), and why it refuses them.
+
+use alloc::{boxed::Box, string::String, vec::Vec};
+use core::fmt;
+
+use kotoba_base::{
+    level::FeatureLevel,
+    limits::{DATABASE_GROUPS_MAX, DATABASE_PARTITIONS_MAX},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Checkpoint, ControlState, CopySource, DatabaseId, DatabaseOptions, LayoutId, SYSTEM_NAME, SealEpoch,
+};
+use kotoba_consensus::raft::PeerId;
+
+/// New commands are added at the end: the place in this list is their number in the log. A copy is named by its target.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DatabaseCommand {
+    /// The control group gets the voters of the first partition.
+    Create {
+        name: String,
+        layout: NewLayout,
+        options: DatabaseOptions,
+    },
+    /// Cancels the database's copy. One that was never online is purged.
+    Drop {
+        id: DatabaseId,
+        kept_until: u64,
+    },
+    Undrop(DatabaseId),
+    /// Every partition has committed the epoch.
+    Finish(DatabaseId, SealEpoch),
+    /// Deletes a dropped database. An admin may also purge one that cannot be sealed.
+    Purge(DatabaseId, SealEpoch),
+    Repartition(DatabaseId, NewLayout),
+    Checkpoint(LayoutId, Checkpoint),
+    /// Begins a copy again, with another target.
+    Restart(LayoutId, NewLayout),
+    /// Ends a copy, and keeps the reason.
+    Cancel(LayoutId, String),
+    /// Moves a database from this epoch to a sealed one, for the end of its repartitioning.
+    Pause(LayoutId, SealEpoch),
+    /// Gives up the switch at this epoch.
+    Resume(DatabaseId, SealEpoch),
+    /// Makes a complete copy the database's layout. The old one is kept until a Unix time.
+    Switch {
+        target: LayoutId,
+        epoch: SealEpoch,
+        kept_until: u64,
+        inheritance: Option<Box<ControlState>>,
+    },
+    /// Deletes a retired layout.
+    Delete(LayoutId),
+    Configure(DatabaseId, DatabaseOptions),
+    /// Reports the size of a database with a quota.
+    Measured(DatabaseId, u64),
+    /// Sets the [uptime](super::Now::uptime) at which a dropped database is purged. From feature level 11, like the following.
+    Expire(DatabaseId, SealEpoch, u64),
+    /// Creates the successor of a database, which has no name until it is complete. It cancels an earlier one.
+    Stage {
+        target: DatabaseId,
+        layout: NewLayout,
+        options: DatabaseOptions,
+        /// See [`Replacement::guard`](super::Replacement::guard).
+        guard: Option<u64>,
+    },
+    /// Stops the writes to the target of this successor, which is online at this epoch.
+    Freeze(DatabaseId, SealEpoch),
+    /// Drops the target of a complete successor, at the epoch in which its guard was checked.
+    Supersede {
+        successor: DatabaseId,
+        epoch: SealEpoch,
+        kept_until: u64,
+    },
+    /// Deletes a successor, and keeps the reason with its target.
+    Abandon(DatabaseId, String),
+    /// Makes a restored database a branch of the one that it was a branch of when both were saved.
+    Adopt {
+        id: DatabaseId,
+        parent: DatabaseId,
+    },
+}
+
+impl DatabaseCommand {
+    /// The lowest feature level whose programs know it.
+    pub const fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Expire(..)
+            | Self::Stage { .. }
+            | Self::Freeze(..)
+            | Self::Supersede { .. }
+            | Self::Abandon(..)
+            | Self::Adopt { .. } => FeatureLevel::LINEAGE,
+            _ => FeatureLevel::COMMIT_IDS,
+        }
+    }
+}
+
+/// A layout to be founded.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewLayout {
+    /// The nodes of each partition.
+    pub voters: Vec<Vec<PeerId>>,
+    /// What fills it, and the highest log index there. `None`: it begins empty.
+    pub source: Option<(CopySource, u64)>,
+}
+
+/// A command that takes effect only at the version that its writer has read, so at most once.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DirectoryChange {
+    pub read: u64,
+    pub writer: u64,
+    pub command: DatabaseCommand,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatabaseRefusal {
+    InvalidName,
+    NameTaken,
+    PartitionCount,
+    TooMany,
+    /// The voters are not distinct members that hold data.
+    Misplaced,
+    /// The database is not in the state that the command applies to.
+    Outdated,
+    /// It is not online, or is being repartitioned.
+    Busy,
+}
+
+impl fmt::Display for DatabaseRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InvalidName => f.write_str(
+                "a name has 3 to 63 ASCII letters, digits, dots and dashes, begins and ends with a letter or digit, and does not \
+                 begin with 'system'",
+            ),
+            Self::NameTaken => f.write_str("a database of that name already exists"),
+            Self::PartitionCount => write!(f, "a database has 1 to {DATABASE_PARTITIONS_MAX} partitions"),
+            Self::TooMany => write!(
+                f,
+                "a cluster has at most {DATABASE_GROUPS_MAX} Raft groups for its databases, dropped ones included, and creates at most {}",
+                LayoutId::MAX.0
+            ),
+            Self::Misplaced => f.write_str("the cluster's members have changed"),
+            Self::Busy => f.write_str("the database is not online, or is being repartitioned: see SHOW DATABASES"),
+            Self::Outdated => f.write_str("the database has changed meanwhile"),
+        }
+    }
+}
+
+/// Checks a lower-case name.
+///
+/// # Errors
+///
+/// If Neo4j would refuse it.
+pub fn check_name(name: &str) -> Result<(), DatabaseRefusal> {
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_valid = (3..=63).contains(&name.len())
+        && name.chars().all(|c| is_alphanumeric(c) || c == '.' || c == '-' || mutant!(M456))
+        && name.starts_with(is_alphanumeric)
+        && name.ends_with(is_alphanumeric)
+        && !name.starts_with(SYSTEM_NAME);
+    require(is_valid, DatabaseRefusal::InvalidName)
+}
+
+pub(super) fn require(condition: bool, refusal: DatabaseRefusal) -> Result<(), DatabaseRefusal> {
+    condition.then_some(()).ok_or(refusal)
+}

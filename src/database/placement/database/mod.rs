@@ -1,0 +1,29 @@
+//! Several databases in one cluster. `docs/internals/databases.md` has the protocol.
+//!
+//! | module | role |
+//! |---|---|
+//! | `id` | the ids of databases and layouts, and the Raft groups that belong to them |
+//! | `directory` | the meta group's list of databases |
+//! | `command` | what changes that list |
+//! | `lifecycle` | its transitions, and the next step of each job |
+//! | `lineage` | which databases derive from which, and how one replaces another |
+//! | `control` | the state machine of a database's control group |
+
+mod command;
+mod control;
+mod directory;
+mod id;
+mod lifecycle;
+mod lineage;
+#[cfg(test)]
+mod tests;
+
+pub use command::{DatabaseCommand, DatabaseRefusal, DirectoryChange, NewLayout, check_name};
+pub use control::ControlState;
+pub use directory::{
+    Checkpoint, CopyJob, CopySource, DEFAULT_NAME, Database, DatabaseOptions, DatabaseStatus, Directory,
+    INDEX_GAP, Layout, SYSTEM_NAME,
+};
+pub use id::{DatabaseId, GroupIdExt, LayoutId, SealEpoch};
+pub use lifecycle::{JobStep, Now};
+pub use lineage::{Lineage, Replacement};

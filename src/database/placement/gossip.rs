@@ -1,0 +1,215 @@
+//! Which members are alive: failure detection by gossip of heartbeat counters.
+//!
+//! Every node counts its heartbeats and sends them to the others. Now and then it exchanges all counts that it knows with a few
+//! of them, and sooner where a heartbeat is overdue. So a member is alive as long as somebody hears it, also for those whose link
+//! to it is broken. Only a higher count is news: rumours of a dead member end.
+//!
+//! The meta group says who is a member. No election or commit depends on what is found here; replicas move only through
+//! [`absence`](super::absence).
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+use kotoba_consensus::raft::PeerId;
+
+/// Members that are asked in a round.
+const FANOUT: usize = 3;
+
+/// The intervals and time-outs.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    pub heartbeat: Duration,
+    pub gossip: Duration,
+    /// Between two looks for failed members.
+    pub detection: Duration,
+    pub suspect_after: Duration,
+    pub fail_after: Duration,
+}
+
+/// How a member is, from good to bad.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    #[default]
+    Alive,
+    Suspected,
+    Failed,
+}
+
+impl Health {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Alive => "alive",
+            Self::Suspected => "suspected",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// The way from this node to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Link {
+    Down,
+    Up,
+    /// The member may not know gossip. The standing link counts as its heartbeat.
+    UpWithoutGossip,
+}
+
+/// The latest heartbeat of a member that the sender knows of.
+#[derive(Clone, Copy, Debug)]
+pub struct Heartbeat {
+    pub peer: PeerId,
+    pub count: u64,
+    pub age: Duration,
+}
+
+/// What nodes tell each other. It may be lost, late or repeated.
+#[derive(Clone, Debug)]
+pub struct Message {
+    pub heartbeats: Vec<Heartbeat>,
+    pub asks: bool,
+}
+
+/// The liveness of another member, as gossip reports it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemberLiveness {
+    pub health: Health,
+    /// When it was last known to be alive, unless that was before `since`.
+    pub heard: Option<Duration>,
+    /// Since when this node knows it as a member.
+    since: Duration,
+    count: u64,
+}
+
+impl MemberLiveness {
+    fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.heard.unwrap_or(self.since))
+    }
+}
+
+/// One node's part. Times count from its start.
+#[derive(Debug)]
+pub struct Gossip {
+    own: PeerId,
+    timing: Timing,
+    count: u64,
+    others: BTreeMap<PeerId, MemberLiveness>,
+    /// Members are asked in turn: this one last.
+    asked: PeerId,
+    next_heartbeat: Duration,
+    next_round: Duration,
+    next_detection: Duration,
+}
+
+impl Gossip {
+    pub const fn new(own: PeerId, timing: Timing) -> Self {
+        let now = Duration::ZERO;
+        Self {
+            own,
+            timing,
+            count: 0,
+            others: BTreeMap::new(),
+            asked: own,
+            next_heartbeat: now,
+            next_round: now,
+            next_detection: now,
+        }
+    }
+
+    pub const fn others(&self) -> &BTreeMap<PeerId, MemberLiveness> {
+        &self.others
+    }
+
+    /// Time has passed, and these are the other members. Returns what to send.
+    pub fn tick(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
+        self.others.retain(|peer, _| links.contains_key(peer));
+        for (&peer, &link) in links {
+            let other =
+                self.others.entry(peer).or_insert(MemberLiveness { since: now, ..MemberLiveness::default() });
+            if link == Link::UpWithoutGossip {
+                other.heard = Some(now);
+            }
+        }
+        self.judge(now);
+        self.speak(now, links)
+    }
+
+    /// A message has arrived. Returns the answer.
+    pub fn receive(&mut self, now: Duration, from: PeerId, message: &Message) -> Option<Message> {
+        self.others.get_mut(&from)?.heard = Some(now);
+        for &Heartbeat { peer, count, age } in &message.heartbeats {
+            if peer == self.own {
+                // After a restart it goes on above what the others remember.
+                self.count = self.count.max(count);
+            } else if let Some(other) = self.others.get_mut(&peer).filter(|other| count > other.count) {
+                other.count = count;
+                other.heard = other.heard.max(now.checked_sub(age).filter(|at| *at >= other.since));
+            }
+        }
+        message.asks.then(|| Message { heartbeats: self.all(now), asks: false })
+    }
+
+    fn judge(&mut self, now: Duration) {
+        let Timing { detection, suspect_after, fail_after, .. } = self.timing;
+        let detects = is_due(&mut self.next_detection, now, detection);
+        for other in self.others.values_mut() {
+            let silence = other.silence(now);
+            other.health = if silence >= fail_after && (detects || other.health == Health::Failed) {
+                Health::Failed
+            } else if silence > suspect_after {
+                Health::Suspected
+            } else {
+                Health::Alive
+            };
+        }
+    }
+
+    fn speak(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
+        let Timing { heartbeat, gossip, .. } = self.timing;
+        let beats = is_due(&mut self.next_heartbeat, now, heartbeat);
+        self.count = self.count.saturating_add(u64::from(beats));
+        let is_overdue = |other: &MemberLiveness| {
+            beats && other.health != Health::Failed && other.silence(now) > heartbeat
+        };
+        let is_round = is_due(&mut self.next_round, now, gossip) || self.others.values().any(is_overdue);
+        let mut reachable: Vec<_> =
+            links.iter().filter(|(_, link)| **link == Link::Up).map(|(peer, _)| *peer).collect();
+        reachable.sort_by_key(|peer| *peer <= self.asked);
+        let mut messages = Vec::new();
+        for (place, peer) in reachable.into_iter().enumerate() {
+            let has_turn = is_round && place < FANOUT;
+            if has_turn {
+                self.asked = peer;
+            }
+            if has_turn || is_overdue(&self.others[&peer]) {
+                messages.push((peer, Message { heartbeats: self.all(now), asks: true }));
+            } else if beats {
+                messages.push((peer, Message { heartbeats: [self.heartbeat()].into(), asks: false }));
+            }
+        }
+        messages
+    }
+
+    const fn heartbeat(&self) -> Heartbeat {
+        Heartbeat { peer: self.own, count: self.count, age: Duration::ZERO }
+    }
+
+    fn all(&self, now: Duration) -> Vec<Heartbeat> {
+        let told = |(&peer, other): (&PeerId, &MemberLiveness)| {
+            let age = other.heard.map_or(Duration::MAX, |heard| now.saturating_sub(heard));
+            Heartbeat { peer, count: other.count, age }
+        };
+        self.others.iter().map(told).chain([self.heartbeat()]).collect()
+    }
+}
+
+fn is_due(next: &mut Duration, now: Duration, interval: Duration) -> bool {
+    let is_due = now >= *next;
+    if is_due {
+        *next = now.saturating_add(interval);
+    }
+    is_due
+}
+
+#[cfg(test)]
+#[path = "gossip_tests.rs"]
+mod tests;

@@ -1,0 +1,233 @@
+//! Where the replicas are: the partition map.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    PartitionId,
+    database::{DatabaseId, LayoutId},
+};
+use crate::{GroupIdExt as _, PeerIdExt as _};
+use kotoba_consensus::raft::{Configuration, GroupId, PeerId, ReplicaId};
+
+/// A replica and the data directory it lives in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ReplicaPlace {
+    /// The replica.
+    pub replica: ReplicaId,
+    /// The data directory.
+    pub peer: PeerId,
+}
+
+/// Who replicates one group. A data directory has at most one place in it, beside those of replicas it had before.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GroupDescriptor {
+    /// The group.
+    pub group: GroupId,
+    /// The voters as they should be, in the ring's order. The first one is preferred as the group's
+    /// first leader.
+    pub replicas: Vec<ReplicaPlace>,
+    /// The learners as they should be.
+    pub learners: Vec<ReplicaPlace>,
+    /// Replicas that should go and may still be members of the group, oldest first, until the group
+    /// reports that it has let go of them.
+    pub retired: Vec<ReplicaPlace>,
+    /// Voters and learners that the group has not reported as such yet.
+    pub changing: Vec<ReplicaId>,
+}
+
+impl GroupDescriptor {
+    /// The replica that `peer` should hold, voting or not, where it should hold one.
+    #[must_use]
+    pub fn replica_at(&self, peer: PeerId) -> Option<ReplicaId> {
+        let mut places = self.replicas.iter().chain(&self.learners);
+        places.find(|place| place.peer == peer).map(|place| place.replica)
+    }
+
+    /// The replica that lives at `peer`: one it should hold, or one that the group may still count on.
+    #[must_use]
+    pub fn living_at(&self, peer: PeerId) -> Option<ReplicaId> {
+        self.places().find(|place| place.peer == peer).map(|place| place.replica)
+    }
+
+    /// Where `replica` lives or, if it was retired, lived.
+    #[must_use]
+    pub fn peer_of(&self, replica: ReplicaId) -> Option<PeerId> {
+        self.places().find(|place| place.replica == replica).map(|place| place.peer)
+    }
+
+    /// Every replica that is, will be or may still be a member.
+    pub fn places(&self) -> impl Iterator<Item = &ReplicaPlace> {
+        self.replicas.iter().chain(&self.learners).chain(&self.retired)
+    }
+
+    /// Whether the group has taken in every change of its members.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.retired.is_empty() && self.changing.is_empty()
+    }
+
+    /// Whether these members are the ones that should be. Costs nothing to speak of: it is asked of every
+    /// group again and again.
+    #[must_use]
+    pub fn is_made_of(&self, configuration: &Configuration) -> bool {
+        let same = |places: &[ReplicaPlace], ids: &[ReplicaId]| {
+            places.len() == ids.len() && places.iter().all(|place| ids.contains(&place.replica))
+        };
+        !configuration.is_joint()
+            && same(&self.replicas, &configuration.voters)
+            && same(&self.learners, &configuration.learners)
+            && (!configuration.lone_copy || !configuration.witnesses.is_empty())
+    }
+
+    /// Whether `peer` has a part in a change that the group has not taken in.
+    #[must_use]
+    pub fn moves(&self, peer: PeerId) -> bool {
+        let changes = |place: &&ReplicaPlace| self.changing.contains(&place.replica);
+        self.retired.iter().chain(self.places().filter(changes)).any(|place| place.peer == peer)
+    }
+
+    /// Whether a change to these members only calls off what is on its way: what goes has not been taken in.
+    pub(super) fn calls_off(&self, voters: &[PeerId], learners: &[PeerId]) -> bool {
+        let goes = |places: &[ReplicaPlace], stay: &[PeerId]| {
+            let gone = places.iter().filter(|place| !stay.contains(&place.peer));
+            gone.map(|place| place.replica).collect::<Vec<_>>()
+        };
+        let all = [voters, learners].concat();
+        let gone = [goes(&self.replicas, voters), goes(&self.learners, &all)].concat();
+        !gone.is_empty() && gone.iter().all(|replica| self.changing.contains(replica))
+    }
+
+    /// Puts a new replica in the place of another one, which the group may count on until it has let go of it. Returns
+    /// whether that one was there.
+    pub(super) fn replace(&mut self, gone: impl Fn(&ReplicaPlace) -> bool, new: ReplicaPlace) -> bool {
+        let mut places = self.replicas.iter_mut().chain(&mut self.learners);
+        let Some(place) = places.find(|place| gone(place)) else { return false };
+        let gone = core::mem::replace(place, new);
+        self.changing.retain(|replica| *replica != gone.replica);
+        self.changing.push(new.replica);
+        self.retired.push(gone);
+        true
+    }
+
+    /// The nodes that would have a part in a change to these members: who comes, who goes, and whose vote
+    /// comes or goes.
+    pub(super) fn parts_in(&self, voters: &[PeerId], learners: &[PeerId]) -> Vec<PeerId> {
+        let peers = |places: &[ReplicaPlace]| places.iter().map(|place| place.peer).collect::<Vec<_>>();
+        let before = [peers(&self.replicas), peers(&self.learners)];
+        let after = [voters, learners];
+        let mut all = [before.concat(), after.concat()].concat();
+        all.sort_unstable();
+        all.dedup();
+        let stays =
+            |peer: &PeerId| (0..2).all(|list| before[list].contains(peer) == after[list].contains(peer));
+        all.retain(|peer| !stays(peer));
+        all
+    }
+
+    /// The members as they should be.
+    #[must_use]
+    pub fn desired(&self) -> Configuration {
+        let ids = |places: &[ReplicaPlace]| {
+            let mut ids: Vec<_> = places.iter().map(|place| place.replica).collect();
+            ids.sort_unstable();
+            ids
+        };
+        let witnesses: Vec<_> =
+            self.replicas.iter().copied().filter(|place| place.peer.is_witness_of(self.group)).collect();
+        Configuration {
+            voters: ids(&self.replicas),
+            learners: ids(&self.learners),
+            witnesses: ids(&witnesses),
+            lone_copy: !witnesses.is_empty(),
+            ..Configuration::default()
+        }
+    }
+}
+
+/// All groups of the cluster, under an epoch that grows with every change.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PartitionMap {
+    /// Which version of the map this is; the first is 1.
+    pub epoch: u64,
+    /// How many partitions the cluster was founded with. Never changes.
+    pub partition_count: u32,
+    /// The meta group, then every partition in order: the group's number is its place here. The groups of further databases follow.
+    /// After a repartitioning the default database has such groups too, and its first partitions are gone.
+    pub groups: Vec<GroupDescriptor>,
+}
+
+impl PartitionMap {
+    /// Who replicates `group`.
+    #[must_use]
+    pub fn group(&self, group: GroupId) -> Option<&GroupDescriptor> {
+        Some(&self.groups[self.position(group)?])
+    }
+
+    pub(super) fn position(&self, group: GroupId) -> Option<usize> {
+        match self.groups.get(group.0 as usize) {
+            Some(found) if LayoutId::of(found.group).is_genesis() => Some(group.0 as usize),
+            _ => self.groups.binary_search_by_key(&group, |found| found.group).ok(),
+        }
+    }
+
+    /// The meta group and the partitions of the genesis layout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn default_groups(&self) -> &[GroupDescriptor] {
+        &self.groups[..self.groups.len() - self.database_groups().len()]
+    }
+
+    /// All other groups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn database_groups(&self) -> &[GroupDescriptor] {
+        &self.groups[self.groups.partition_point(|group| LayoutId::of(group.group).is_genesis())..]
+    }
+
+    /// The map of one layout of a database, with local group ids.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_layout(&self, database: DatabaseId, layout: LayoutId, partition_count: u32) -> Self {
+        let local =
+            |group| Some(GroupDescriptor { group: GroupId::local(group), ..self.group(group)?.clone() });
+        Self {
+            epoch: self.epoch,
+            partition_count,
+            groups: [database.control()]
+                .into_iter()
+                .chain(layout.groups(partition_count))
+                .filter_map(local)
+                .collect(),
+        }
+    }
+
+    /// Who replicates `partition`.
+    #[must_use]
+    pub fn partition(&self, partition: PartitionId) -> Option<&GroupDescriptor> {
+        self.group(GroupId(partition.0.checked_add(1)?))
+    }
+
+    /// All groups but the meta group, in order.
+    pub fn partitions(&self) -> impl Iterator<Item = &GroupDescriptor> {
+        self.groups.iter().filter(|group| group.group != GroupId::META)
+    }
+
+    /// Where the entity with this key lives.
+    #[must_use]
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        super::partition_of(key, self.partition_count)
+    }
+
+    /// Every replica that `peer` should hold, in order of the groups.
+    pub fn replicas_of(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
+        self.groups.iter().filter_map(move |group| Some((group.group, group.replica_at(peer)?)))
+    }
+
+    /// Every replica that lives at `peer`, in order of the groups: those it should hold, and those that a
+    /// group may still count on.
+    pub fn living_at(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
+        self.groups.iter().filter_map(move |group| Some((group.group, group.living_at(peer)?)))
+    }
+}

@@ -1,0 +1,441 @@
+//! Everything that the meta group replicates: [`MetaState`], and the feature level of the cluster.
+//!
+//! The first released program knows only the former, so the level has encodings of its own. A state at the first level has
+//! the bytes of its [`MetaState`]. The entry that raises the level names the members that can do it, and is proposed when
+//! all can. Where another node was let in before it is applied it changes nothing: that is what the released program makes of
+//! an entry that it cannot read, so that old and new members still agree.
+
+use alloc::{collections::BTreeSet, string::String, sync::Arc, vec::Vec};
+use core::fmt;
+
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    DecodeError, Incarnation, MetaCommand, MetaOutcome, MetaRefusal, MetaState, NodeId, Register,
+    RegisterChange, Registers, TimeAnchor, TimeAnchors, codec,
+    database::{ControlState, Directory, DirectoryChange},
+    tie_breaker::Kind,
+};
+use kotoba_consensus::raft::PeerId;
+
+/// Behind it stand the level and the bytes of the [`MetaState`]. Written above the first level only.
+const STATE_VERSION: u8 = 4;
+/// The same with the reserved numbers behind the level. Written only where there are any.
+const STATE_VERSION_WITH_NUMBERS: u8 = 5;
+/// The same with the registers behind the numbers. Written only where one was set.
+const STATE_VERSION_WITH_REGISTERS: u8 = 6;
+/// The same with the absent members behind the registers. Written only where there are any.
+const STATE_VERSION_WITH_ABSENT: u8 = 7;
+/// Behind it stand the time anchors and a state of another version. Written only where there are any.
+const STATE_VERSION_WITH_ANCHORS: u8 = 8;
+/// Behind it stand the directory and a state of another version. Written once a database was created.
+const STATE_VERSION_WITH_DIRECTORY: u8 = 9;
+/// Behind it stand the lineages of databases and a state with a directory. Written only where there are any.
+const STATE_VERSION_WITH_LINEAGES: u8 = 10;
+const COMMAND_VERSION: u8 = 2;
+
+/// The state of the meta group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct MetaGroup {
+    state: MetaState,
+    level: FeatureLevel,
+    /// That of the default database.
+    control: ControlState,
+    absent: BTreeSet<PeerId>,
+    directory: Option<Arc<Directory>>,
+}
+
+/// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum LevelCommand {
+    /// All members can do a level: it is the cluster's from now on.
+    Raise {
+        /// The level.
+        level: FeatureLevel,
+        /// Those who said that they can do it, and whose data directories no program opens any more that cannot.
+        able: Vec<PeerId>,
+    },
+    /// [`MetaCommand::AddNode`] or [`MetaCommand::ReplaceNode`], for a node that can do a level. Above the first level
+    /// nobody is let in without it.
+    Admit {
+        /// What the node can do.
+        level: FeatureLevel,
+        /// What lets it in.
+        command: MetaCommand,
+    },
+    /// Numbers up to this one are given out by leaders, to whoever needs one for a transaction.
+    Reserve {
+        /// The last one.
+        up_to: u64,
+    },
+    /// Changes a register.
+    Set(RegisterChange),
+    /// Lets a new node in that votes and holds no data.
+    AdmitTieBreaker {
+        /// What the node can do.
+        level: FeatureLevel,
+        /// Its name.
+        node_id: NodeId,
+        /// Where it is reached.
+        address: String,
+        /// Its data directory.
+        incarnation: Incarnation,
+    },
+    /// Sets or clears a member's absence mark. The replicas of an absent member are rebuilt on the others.
+    SetAbsent {
+        /// The member.
+        peer: PeerId,
+        /// Whether it is absent from now on.
+        absent: bool,
+    },
+    /// Records the wall-clock time of a timestamp.
+    Anchor(TimeAnchor),
+    /// Changes the list of databases.
+    #[doc(hidden)]
+    Directory(DirectoryChange),
+    /// Gives the control group of a copy the state of its source.
+    #[doc(hidden)]
+    Inherit(alloc::boxed::Box<ControlState>),
+}
+
+/// Why the level did not allow a command. The state is unchanged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum LevelRefusal {
+    /// The node that wants to be let in cannot do the cluster's level.
+    Joiner {
+        /// What the cluster needs.
+        needed: FeatureLevel,
+    },
+    /// A member was not among those who can do the new level.
+    Member(PeerId),
+}
+
+impl fmt::Display for LevelRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Joiner { needed } => {
+                write!(f, "the cluster has feature level {needed}, which the node cannot do")
+            }
+            Self::Member(peer) => write!(f, "member {peer} is not known to be able to do the feature level"),
+        }
+    }
+}
+
+impl core::error::Error for LevelRefusal {}
+
+impl MetaGroup {
+    /// The state of a cluster at a level.
+    #[must_use]
+    pub const fn new(state: MetaState, level: FeatureLevel) -> Self {
+        Self { state, level, control: ControlState::EMPTY, absent: BTreeSet::new(), directory: None }
+    }
+
+    /// The same with numbers reserved up to there, and these registers.
+    #[must_use]
+    pub fn with(self, numbers: u64, registers: Registers) -> Self {
+        Self { control: ControlState { reserved: numbers, registers, ..self.control }, ..self }
+    }
+
+    /// The same with the directory of its map.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_directory(self, directory: Arc<Directory>) -> Self {
+        Self { directory: (directory.version() > 0).then_some(directory), ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn directory(&self) -> Arc<Directory> {
+        self.directory.clone().unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn control(&self) -> &ControlState {
+        &self.control
+    }
+
+    /// The same with these members absent, as far as the state and the level allow it.
+    #[doc(hidden)]
+    pub fn with_absent(self, mut absent: BTreeSet<PeerId>) -> Self {
+        absent.retain(|peer| self.level >= FeatureLevel::AVAILABILITY && self.state.duty_of(*peer).is_some());
+        Self { absent, ..self }
+    }
+
+    /// The same with the anchors up to its reserved timestamps, if its level has anchors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_anchors(self, anchors: &TimeAnchors) -> Self {
+        let is_kept = |anchor: &TimeAnchor| {
+            self.level >= FeatureLevel::CHANGE_ROWS && anchor.timestamp <= self.control.reserved
+        };
+        let anchors = anchors.as_slice().iter().copied().filter(is_kept).collect();
+        Self { control: ControlState { anchors, ..self.control }, ..self }
+    }
+
+    /// The members that are marked absent.
+    #[must_use]
+    pub const fn absent(&self) -> &BTreeSet<PeerId> {
+        &self.absent
+    }
+
+    /// What converts between timestamps and wall-clock time.
+    #[must_use]
+    pub const fn anchors(&self) -> &TimeAnchors {
+        &self.control.anchors
+    }
+
+    /// What it keeps for others.
+    #[must_use]
+    pub const fn registers(&self) -> &Registers {
+        &self.control.registers
+    }
+
+    /// Up to where numbers for transactions are reserved.
+    #[must_use]
+    pub const fn numbers(&self) -> u64 {
+        self.control.reserved
+    }
+
+    /// Members and places.
+    #[must_use]
+    pub const fn state(&self) -> &MetaState {
+        &self.state
+    }
+
+    /// The same, and nothing else.
+    #[must_use]
+    pub fn into_state(self) -> MetaState {
+        self.state
+    }
+
+    /// The cluster's feature level.
+    #[must_use]
+    pub const fn level(&self) -> FeatureLevel {
+        self.level
+    }
+
+    /// Applies a committed entry. `None`: it is none that this program reads, and changed nothing.
+    pub fn apply(&mut self, entry: &[u8]) -> Option<Result<MetaOutcome, LevelRefusal>> {
+        if let Ok(command) = MetaCommand::decode(entry) {
+            return Some(self.carry_out(command, FeatureLevel::FIRST));
+        }
+        match LevelCommand::decode(entry).ok()? {
+            LevelCommand::Raise { level, able } => Some(self.raise(level, &able)),
+            // Members that know the first level only ignore it.
+            LevelCommand::Admit { .. } if self.level == FeatureLevel::FIRST => None,
+            LevelCommand::Admit { level, command } => Some(self.carry_out(command, level)),
+            LevelCommand::Reserve { .. } if self.level < FeatureLevel::TRANSACTIONS => None,
+            LevelCommand::Set(_) if self.level < FeatureLevel::CATALOGUE => None,
+            LevelCommand::Set(RegisterChange { register: Register::MemberKeys, .. })
+                if self.level < FeatureLevel::MEMBER_KEYS =>
+            {
+                None
+            }
+            LevelCommand::AdmitTieBreaker { .. } if self.level < FeatureLevel::TIE_BREAKERS => None,
+            LevelCommand::AdmitTieBreaker { level, .. } if level < self.level => {
+                Some(Err(LevelRefusal::Joiner { needed: self.level }))
+            }
+            LevelCommand::AdmitTieBreaker { node_id, address, incarnation, .. } => {
+                let added = self.state.add_node(&node_id, address, incarnation, Kind::TieBreaker);
+                Some(Ok(added.map_or_else(MetaOutcome::Refused, MetaOutcome::Member)))
+            }
+            LevelCommand::SetAbsent { .. } if self.level < FeatureLevel::AVAILABILITY => None,
+            LevelCommand::SetAbsent { peer, .. } if self.state.duty_of(peer).is_none() => {
+                Some(Ok(MetaOutcome::Refused(MetaRefusal::UnknownPeer)))
+            }
+            LevelCommand::SetAbsent { peer, absent } => {
+                let changed = if absent { self.absent.insert(peer) } else { self.absent.remove(&peer) };
+                self.state.map.epoch += u64::from(changed);
+                Some(Ok(MetaOutcome::Done))
+            }
+            LevelCommand::Anchor(_) if self.level < FeatureLevel::CHANGE_ROWS => None,
+            LevelCommand::Directory(change) if self.level < change.command.level() => None,
+            LevelCommand::Inherit(_) => None,
+            LevelCommand::Directory(change) => {
+                let mut directory = self.directory.take().unwrap_or_default();
+                directory.apply(&mut self.state, change, self.level);
+                self.directory = (directory.version() > 0).then_some(directory);
+                Some(Ok(MetaOutcome::Done))
+            }
+            command @ (LevelCommand::Anchor(_) | LevelCommand::Set(_) | LevelCommand::Reserve { .. }) => {
+                self.control.apply(command).then_some(Ok(MetaOutcome::Done))
+            }
+        }
+    }
+
+    /// `level` is what a node can do that the command lets in.
+    fn carry_out(&mut self, command: MetaCommand, level: FeatureLevel) -> Result<MetaOutcome, LevelRefusal> {
+        if lets_in(&command) && level < self.level && !mutant!(M177) {
+            return Err(LevelRefusal::Joiner { needed: self.level });
+        }
+        let outcome = self.state.apply_with_absent(command, &self.absent);
+        self.absent.retain(|peer| self.state.duty_of(*peer).is_some());
+        Ok(outcome)
+    }
+
+    fn raise(&mut self, level: FeatureLevel, able: &[PeerId]) -> Result<MetaOutcome, LevelRefusal> {
+        if level > self.level {
+            let unable = self.state.followers().find(|peer| !able.contains(peer));
+            if let Some(peer) = unable.filter(|_| !mutant!(M108)) {
+                return Err(LevelRefusal::Member(peer));
+            }
+            if let Some(settings) = Registers::implied_settings(self.level)
+                && level >= FeatureLevel::COMMIT_IDS
+            {
+                self.control.registers.set(Register::Settings, settings.to_vec());
+            }
+            self.level = level;
+        }
+        Ok(MetaOutcome::Done)
+    }
+
+    /// The bytes that stand for this state. Equal states have equal bytes.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let state = self.state.encode();
+        if self.level == FeatureLevel::FIRST {
+            return state;
+        }
+        let mut bytes = match self.control.reserved {
+            numbers if !self.absent.is_empty() => codec::encode(
+                STATE_VERSION_WITH_ABSENT,
+                &(self.level, numbers, &self.control.registers, &self.absent),
+            ),
+            numbers if self.control.registers.version() > 0 => {
+                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.control.registers))
+            }
+            0 => codec::encode(STATE_VERSION, &self.level),
+            numbers => codec::encode(STATE_VERSION_WITH_NUMBERS, &(self.level, numbers)),
+        };
+        bytes.extend(state);
+        let anchors = (!self.control.anchors.is_empty())
+            .then(|| codec::encode(STATE_VERSION_WITH_ANCHORS, &self.control.anchors));
+        let directory =
+            self.directory.as_deref().map(|directory| codec::encode(STATE_VERSION_WITH_DIRECTORY, directory));
+        let lineages = self.directory.as_deref().map(Directory::lineages).filter(|all| !all.is_empty());
+        let lineages = lineages.map(|lineages| codec::encode(STATE_VERSION_WITH_LINEAGES, &lineages));
+        [lineages.unwrap_or_default(), directory.unwrap_or_default(), anchors.unwrap_or_default(), bytes]
+            .concat()
+    }
+
+    /// The state that `bytes` stand for.
+    ///
+    /// # Errors
+    /// Where they stand for none.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let extension = bytes.strip_prefix(&[STATE_VERSION_WITH_LINEAGES]);
+        let split =
+            extension.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
+        let (lineages, bytes): (Vec<_>, _) = split.unwrap_or((Vec::new(), bytes));
+        let body = bytes.strip_prefix(&[STATE_VERSION_WITH_DIRECTORY]);
+        let split = body.map(postcard::take_from_bytes).transpose().map_err(|_| DecodeError::Malformed)?;
+        let (mut directory, rest) = split.unwrap_or((Directory::default(), bytes));
+        let group = Self::decode_without_directory(rest)?;
+        let is_expected = directory.version() > 0 && group.level >= FeatureLevel::COMMIT_IDS;
+        let has_lineages = !lineages.is_empty() && group.level >= FeatureLevel::LINEAGE;
+        if body.is_some() != is_expected
+            || extension.is_some() != has_lineages
+            || !directory.restore_lineages(&lineages)
+            || !directory.matches(&group.state)
+        {
+            return Err(DecodeError::Contradiction("the list of databases is invalid"));
+        }
+        Ok(group.with_directory(directory.into()))
+    }
+
+    fn decode_without_directory(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let Some(body) = bytes.strip_prefix(&[STATE_VERSION_WITH_ANCHORS]) else {
+            return Self::decode_without_anchors(bytes);
+        };
+        let (anchors, rest): (TimeAnchors, _) =
+            postcard::take_from_bytes(body).map_err(|_| DecodeError::Malformed)?;
+        let group = Self::decode_without_anchors(rest)?;
+        if anchors.is_empty() || !anchors.is_valid() || group.level < FeatureLevel::CHANGE_ROWS {
+            return Err(DecodeError::Contradiction("the list of time anchors is empty or invalid"));
+        }
+        Ok(Self { control: ControlState { anchors, ..group.control }, ..group })
+    }
+
+    fn decode_without_anchors(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let malformed = |_| DecodeError::Malformed;
+        let ((level, numbers), state): ((FeatureLevel, u64), _) = match bytes.split_first() {
+            Some((&STATE_VERSION, body)) => {
+                let (level, state) = postcard::take_from_bytes(body).map_err(malformed)?;
+                ((level, 0), state)
+            }
+            Some((&STATE_VERSION_WITH_NUMBERS, body)) => {
+                let ((level, numbers), state) = postcard::take_from_bytes(body).map_err(malformed)?;
+                if numbers == 0 || level < FeatureLevel::TRANSACTIONS {
+                    return Err(DecodeError::Contradiction("numbers are told of, and there are none"));
+                }
+                ((level, numbers), state)
+            }
+            Some((&STATE_VERSION_WITH_REGISTERS, body)) => {
+                let ((level, numbers, registers), state): ((FeatureLevel, u64, Registers), _) =
+                    postcard::take_from_bytes(body).map_err(malformed)?;
+                if registers.version() == 0 || level < FeatureLevel::CATALOGUE {
+                    return Err(DecodeError::Contradiction("registers are told of, and there are none"));
+                }
+                return Ok(Self::new(MetaState::decode(state)?, level).with(numbers, registers));
+            }
+            Some((&STATE_VERSION_WITH_ABSENT, body)) => {
+                let ((level, numbers, registers, absent), state): ((_, _, _, Vec<PeerId>), _) =
+                    postcard::take_from_bytes(body).map_err(malformed)?;
+                let group = Self::new(MetaState::decode(state)?, level).with(numbers, registers);
+                let group = group.with_absent(absent.iter().copied().insert_all());
+                if absent.is_empty() || !group.absent.iter().eq(&absent) {
+                    return Err(DecodeError::Contradiction("the list of absent members is empty or invalid"));
+                }
+                return Ok(group);
+            }
+            Some(_) | None => {
+                return MetaState::decode(bytes).map(|state| Self::new(state, FeatureLevel::FIRST));
+            }
+        };
+        if level == FeatureLevel::FIRST {
+            return Err(DecodeError::Contradiction("a level is told of, and it is the first"));
+        }
+        Ok(Self::new(MetaState::decode(state)?, level).with(numbers, Registers::EMPTY))
+    }
+}
+
+impl LevelCommand {
+    /// The bytes that stand for this command in the log.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(COMMAND_VERSION, self)
+    }
+
+    /// The command that `bytes` stand for.
+    ///
+    /// # Errors
+    /// Where they stand for none.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let command = codec::decode(COMMAND_VERSION, bytes)?;
+        match &command {
+            Self::Admit { command, .. } if !lets_in(command) => {
+                Err(DecodeError::Contradiction("a node is let in by a command that lets in nobody"))
+            }
+            Self::Admit { .. }
+            | Self::Raise { .. }
+            | Self::Reserve { .. }
+            | Self::Set(_)
+            | Self::SetAbsent { .. }
+            | Self::Anchor(_)
+            | Self::Directory(_)
+            | Self::Inherit(_)
+            | Self::AdmitTieBreaker { .. } => Ok(command),
+        }
+    }
+}
+
+const fn lets_in(command: &MetaCommand) -> bool {
+    matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,422 @@
+//! What should move next: the ring's proposal, compared with the map.
+//!
+//! The node that leads the meta group asks for a plan whenever the state has changed, and proposes what
+//! it says. A plan is a pure function of the state and holds only steps that can be taken now; those that
+//! follow are in the plan of the state they lead to. A state without a next step is balanced.
+//!
+//! Consistent hashing keeps movement minimal: a node that comes takes its share from the others, a node
+//! that goes leaves its share to them, and little moves between the rest.
+//!
+//! An absent member keeps a vote only where the others cannot make up the number of copies or their spread over zones.
+
+mod databases;
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+
+use kotoba_base::{InsertAll as _, level::FeatureLevel};
+
+use super::{
+    Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
+    PartitionId, ReplicaPlace, balance, capacity::Capacities, database::Directory, genesis::META_RING_KEY,
+    tie_breaker::Kind,
+};
+use crate::{GroupIdExt as _, PeerIdExt as _};
+use kotoba_consensus::raft::{GroupId, PeerId};
+
+/// The ring's proposal for a state.
+#[derive(Clone, Debug)]
+pub struct Plan<'a> {
+    state: &'a MetaState,
+    /// The nodes whose replicas vote.
+    ring: HashRing,
+    peers: BTreeMap<&'a NodeId, PeerId>,
+    /// The members whose replicas do not vote.
+    learners: Vec<PeerId>,
+    absent: BTreeSet<PeerId>,
+    /// Each partition's voters with even shares, if nobody were absent. Empty where the ring alone decides.
+    balanced: Vec<Vec<PeerId>>,
+    /// All members report their disks, so one without a report may have no room.
+    needs_reports: bool,
+    /// The voters with data of the further databases' groups.
+    databases: BTreeMap<GroupId, Vec<PeerId>>,
+    /// The learners of the groups whose databases have a number of read replicas.
+    secondaries: BTreeMap<GroupId, Vec<PeerId>>,
+}
+
+/// Where a group's members should be in the end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Target {
+    voters: Vec<PeerId>,
+    learners: Vec<PeerId>,
+}
+
+/// What is still to be done until a node holds what it should.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+pub struct Outstanding {
+    /// Partitions that it will hold, or hold in another role.
+    pub to_receive: u32,
+    /// Partitions that it will not hold any more.
+    pub to_give: u32,
+}
+
+impl<'a> Plan<'a> {
+    /// What the ring proposes for a state.
+    #[must_use]
+    pub fn of(state: &'a MetaState) -> Self {
+        Self::with_absent(state, &BTreeSet::new())
+    }
+
+    /// The same where some members are [absent](super::MetaGroup::absent).
+    #[must_use]
+    pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
+        Self::at_level(state, absent, FeatureLevel::FIRST)
+    }
+
+    fn of_ring(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
+        let names = state.voting().map(|(_, member)| member.node.clone());
+        let ring = HashRing::of(names).expect("members have valid names and are few enough");
+        let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
+        let learners =
+            state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
+        Self {
+            state,
+            ring,
+            peers,
+            learners,
+            absent: absent.clone(),
+            balanced: Vec::new(),
+            needs_reports: false,
+            databases: BTreeMap::new(),
+            secondaries: BTreeMap::new(),
+        }
+    }
+
+    /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
+    #[must_use]
+    pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
+        Self::with_directory(state, absent, level, &Directory::default())
+    }
+
+    /// The same with the layouts and options of the databases.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_directory(
+        state: &'a MetaState,
+        absent: &BTreeSet<PeerId>,
+        level: FeatureLevel,
+        directory: &Directory,
+    ) -> Self {
+        let mut plan = Self::of_genesis(state, absent, level);
+        plan.databases = plan.database_targets(directory);
+        Self { secondaries: plan.secondary_targets(directory), ..plan }
+    }
+
+    fn of_genesis(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
+        let plan = Self { needs_reports: level >= FeatureLevel::COMMIT_IDS, ..Self::of_ring(state, absent) };
+        if !balance::is_balanced(&state.map, level) {
+            return plan;
+        }
+        let proposal = |partition: u32| {
+            let copies = state.replication_factor as usize;
+            let nodes = plan.apart(&partition.to_be_bytes(), copies, &BTreeSet::new(), &[]);
+            nodes.into_iter().map(|node| plan.peers[node]).collect()
+        };
+        let mut balanced: Vec<_> = (0..state.map.partition_count).map(proposal).collect();
+        balance::balance_replicas(state, &mut balanced);
+        Self { balanced, ..plan }
+    }
+
+    /// The steps that can be taken now.
+    #[must_use]
+    pub fn next_commands(&self) -> Vec<MetaCommand> {
+        self.steps(|_, _| true).0
+    }
+
+    /// The steps that can be taken now and fit on the disks, and the members for whose room or report others wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
+        let partition_bytes = capacities.partition_bytes(self.state);
+        let unknown_fits = !self.needs_reports || mutant!(M392);
+        self.steps(|peer, arriving| capacities.fits(peer, arriving, partition_bytes).unwrap_or(unknown_fits))
+    }
+
+    /// `fits` tells whether a member has room for so many arriving replicas.
+    fn steps(&self, fits: impl Fn(PeerId, usize) -> bool) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
+        let mut too_full = BTreeSet::new();
+        let mut moves: BTreeMap<PeerId, usize> =
+            self.state.active().map(|(peer, _)| (peer, self.state.moves_at(peer))).insert_all();
+        let mut commands = Vec::new();
+        for group in &self.state.map.groups {
+            let target = self.target(group.group);
+            let next =
+                if group.is_settled() { next_target(group, &target) } else { called_off(group, &target) };
+            let Some(next) = next else { continue };
+            let lacks_room = |peer: &&PeerId| {
+                let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
+                group.living_at(**peer).is_none() && !fits(**peer, arriving)
+            };
+            if !group.group.is_control()
+                && let Some(peer) = next.voters.iter().chain(&next.learners).find(lacks_room)
+            {
+                too_full.insert(*peer);
+                continue;
+            }
+            if group.group != GroupId::META && !reserve(&mut moves, group, &next) {
+                continue;
+            }
+            let Target { voters, learners } = next;
+            commands.push(MetaCommand::Place { group: group.group, voters, learners });
+        }
+        let leaving = self.state.active().map(|(peer, _)| peer);
+        let empty = leaving.filter(|peer| self.state.check_removal(*peer).is_ok());
+        commands.extend(empty.map(|peer| MetaCommand::RemoveNode { peer }));
+        (commands, too_full)
+    }
+
+    /// The nodes whose replicas of a partition will vote in the end.
+    #[must_use]
+    pub fn voters_of(&self, partition: PartitionId) -> Vec<PeerId> {
+        self.target(partition.group()).voters
+    }
+
+    /// What is still to be done for each member.
+    #[must_use]
+    pub fn outstanding(&self) -> BTreeMap<PeerId, Outstanding> {
+        let mut outstanding: BTreeMap<PeerId, Outstanding> =
+            self.state.active().map(|(peer, _)| (peer, Outstanding::default())).insert_all();
+        for group in self.state.map.partitions() {
+            let Target { voters, learners } = self.target(group.group);
+            let holds = |places: &[ReplicaPlace], peer: PeerId| {
+                let place = places.iter().find(|place| place.peer == peer);
+                place.is_some_and(|place| !group.changing.contains(&place.replica))
+            };
+            for (&peer, outstanding) in &mut outstanding {
+                let (votes, learns) = (voters.contains(&peer), learners.contains(&peer));
+                let missing =
+                    votes && !holds(&group.replicas, peer) || learns && !holds(&group.learners, peer);
+                outstanding.to_receive += u32::from(missing);
+                outstanding.to_give += u32::from(!votes && !learns && group.living_at(peer).is_some());
+            }
+        }
+        outstanding
+    }
+
+    fn target(&self, group: GroupId) -> Target {
+        let (factor, tie_breaker) = (self.state.replication_factor as usize, self.tie_breaker(group));
+        let peers = |nodes: Vec<&NodeId>| {
+            let is_tied =
+                if group == GroupId::META { nodes.len().is_multiple_of(2) } else { nodes.len() == 2 };
+            nodes
+                .into_iter()
+                .map(|node| self.peers[node])
+                .chain(tie_breaker.filter(|_| is_tied))
+                .collect::<Vec<_>>()
+        };
+        match PartitionId::of_group(group) {
+            _ if let Some(voters) = self.databases.get(&group) => {
+                let nodes = voters.iter().map(|peer| &self.state.members[peer].node).collect();
+                Target {
+                    voters: peers(nodes),
+                    learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone(),
+                }
+            }
+            Some(partition) => {
+                let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
+                let excluded = self.excluded(group, factor);
+                let voters = peers(self.apart(&partition.0.to_be_bytes(), factor, &excluded, preferred));
+                Target { voters, learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone() }
+            }
+            None => {
+                // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.
+                let needed = factor.clamp(3 - usize::from(tie_breaker.is_some()), META_VOTERS_MAX);
+                let voters =
+                    peers(self.apart(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed), &[]));
+                // Everybody follows the meta group.
+                let others = self.state.active().map(|(peer, _)| peer).filter(|peer| !voters.contains(peer));
+                Target { learners: others.collect(), voters }
+            }
+        }
+    }
+}
+
+impl Plan<'_> {
+    /// The tie-breaker that votes in a group if it is tied. Further ones are spares.
+    fn tie_breaker(&self, group: GroupId) -> Option<PeerId> {
+        let willing = self.state.active().filter(|(peer, member)| {
+            peer.is_tie_breaker()
+                && member.duty == Duty::Vote
+                && (!self.absent.contains(peer) || self.absent_holders(group).contains(peer))
+        });
+        willing.min_by_key(|(peer, member)| (self.absent.contains(peer), &member.node)).map(|(peer, _)| peer)
+    }
+
+    /// The absent members that a group of `copies` voters does without.
+    fn excluded(&self, group: GroupId, copies: usize) -> BTreeSet<PeerId> {
+        let holders = self.absent_holders(group);
+        // A drain that is under way must wait for an absent member rather than give up a copy.
+        let spare = self.peers.len().saturating_sub(copies.min(self.state.replication_factor as usize));
+        let others = self.peers.values().filter(|peer| self.absent.contains(peer) && !holders.contains(peer));
+        let mut excluded: BTreeSet<_> = others.copied().take(spare).insert_all();
+        for peer in holders {
+            let before = self.spread(&excluded, copies);
+            if excluded.insert(peer) && self.spread(&excluded, copies) != before {
+                excluded.remove(&peer);
+            }
+        }
+        excluded
+    }
+
+    /// The absent members whose vote a group may count on. The newest replica comes first: it is least likely to have the data.
+    fn absent_holders(&self, group: GroupId) -> Vec<PeerId> {
+        let places = self
+            .state
+            .map
+            .group(group)
+            .into_iter()
+            .flat_map(|group| group.replicas.iter().chain(&group.retired));
+        let mut places: Vec<_> = places.filter(|place| self.absent.contains(&place.peer)).collect();
+        places.sort_by_key(|place| place.replica);
+        places.into_iter().rev().map(|place| place.peer).collect()
+    }
+
+    /// The best placement of `copies` without some members: for each copy, how many earlier ones share its zone.
+    fn spread(&self, excluded: &BTreeSet<PeerId>, copies: usize) -> Vec<usize> {
+        let mut seen: BTreeMap<&String, usize> = BTreeMap::new();
+        let nodes = self.peers.iter().filter(|(_, peer)| !excluded.contains(peer));
+        let mut rank = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_default();
+        let mut ranks: Vec<_> =
+            nodes.map(|(node, _)| self.state.zones.get(*node).map_or(0, &mut rank)).collect();
+        ranks.sort_unstable();
+        ranks.truncate(copies);
+        ranks
+    }
+
+    /// The nodes for a key, `preferred` and then nearest first, over as many zones as there are: one more in a zone only when
+    /// every other has as many. A node that does not say where it is stands for a zone of its own.
+    fn apart(
+        &self,
+        key: &[u8],
+        count: usize,
+        excluded: &BTreeSet<PeerId>,
+        preferred: &[PeerId],
+    ) -> Vec<&NodeId> {
+        let zones = &self.state.zones;
+        let mut left: Vec<_> = preferred.iter().map(|peer| &self.state.members[peer].node).collect();
+        if !preferred.is_empty() && excluded.is_empty() {
+            return left;
+        }
+        if zones.is_empty() && excluded.is_empty() {
+            return self.ring.nodes_for_key(key, count);
+        }
+        let nearest = self.ring.nodes_for_key(key, self.peers.len()).into_iter();
+        left.extend(nearest.filter(|node| !preferred.contains(&self.peers[node])));
+        left.retain(|node| !excluded.contains(&self.peers[node]));
+        self.across_zones(left, count)
+    }
+
+    /// The first nodes that spread evenly over the zones.
+    fn across_zones<'n>(&self, mut left: Vec<&'n NodeId>, count: usize) -> Vec<&'n NodeId> {
+        let zones = &self.state.zones;
+        let mut taken: BTreeMap<&String, usize> = BTreeMap::new();
+        let mut found = Vec::with_capacity(count);
+        while found.len() < count && !left.is_empty() {
+            let crowd =
+                |node: &&NodeId| zones.get(*node).and_then(|zone| taken.get(zone)).copied().unwrap_or(0);
+            let least = left.iter().map(crowd).min().expect("some are left");
+            let at = left.iter().position(|node| crowd(node) == least).expect("it is one of theirs");
+            let node = left.remove(at);
+            if let Some(zone) = zones.get(node) {
+                *taken.entry(zone).or_default() += 1;
+            }
+            found.push(node);
+        }
+        found
+    }
+}
+
+/// The members one step nearer to the target; `None` where the group has them.
+fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
+    let (voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
+    // A tie-breaker never takes the place of a copy. It moves last: its vote may be needed to let a dead node go.
+    let (comes, goes) = match exchange(Kind::Data, &voters, &target.voters) {
+        (None, None) => exchange(Kind::TieBreaker, &voters, &target.voters),
+        of_data => of_data,
+    };
+    if comes.is_none() && goes.is_none() {
+        // No vote moves. Copies that nobody wants go first: they make room.
+        let wanted = |peer: &PeerId| target.learners.contains(peer);
+        if learners.iter().any(|peer| !wanted(peer)) {
+            learners.retain(wanted);
+        } else {
+            learners.push(*target.learners.iter().find(|peer| !learners.contains(peer))?);
+        }
+        return Some(Target { voters, learners });
+    }
+    // In the ring's order, as far as they are to stay.
+    let in_order = target.voters.iter().copied().filter(|peer| voters.contains(peer) || Some(*peer) == comes);
+    let strays = voters.iter().copied().filter(|peer| !target.voters.contains(peer) && Some(*peer) != goes);
+    let after: Vec<_> = in_order.chain(strays).collect();
+    learners.retain(|peer| Some(*peer) != comes);
+    learners.extend(goes.filter(|peer| target.learners.contains(peer)));
+    Some(Target { voters: after, learners })
+}
+
+/// Which voter of a kind comes next, and which goes.
+fn exchange(kind: Kind, now: &[PeerId], then: &[PeerId]) -> (Option<PeerId>, Option<PeerId>) {
+    let of_kind =
+        |peers: &[PeerId]| peers.iter().copied().filter(|peer| Kind::of(*peer) == kind).collect::<Vec<_>>();
+    let (now, then) = (of_kind(now), of_kind(then));
+    // A group that has too few grows before anybody goes, one that has too many shrinks before anybody comes.
+    let comes = then.iter().copied().find(|peer| now.len() <= then.len() && !now.contains(peer));
+    let goes = now.iter().copied().find(|peer| now.len() >= then.len() && !then.contains(peer));
+    (comes, goes)
+}
+
+/// The members without one that is on its way and not wanted any more as what it is to become: it may never
+/// arrive. `None` where there is none.
+fn called_off(group: &GroupDescriptor, target: &Target) -> Option<Target> {
+    let off = |places: &[ReplicaPlace], wanted: &[PeerId]| {
+        let is_off =
+            |place: &&ReplicaPlace| group.changing.contains(&place.replica) && !wanted.contains(&place.peer);
+        places.iter().find(is_off).map(|place| place.peer)
+    };
+    let (mut voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
+    if let Some(off) = off(&group.replicas, &target.voters) {
+        voters.retain(|peer| *peer != off);
+        let alike = |peer: &&PeerId| Kind::of(**peer) == Kind::of(off);
+        voters.extend(target.voters.iter().filter(alike).find(|peer| !voters.contains(peer)));
+        learners.retain(|peer| !voters.contains(peer));
+        learners.extend(Some(off).filter(|peer| target.learners.contains(peer)));
+    } else {
+        // A learner may be on its way to a vote.
+        let off = off(&group.learners, &[&target.learners[..], &target.voters].concat())?;
+        learners.retain(|peer| *peer != off);
+    }
+    Some(Target { voters, learners })
+}
+
+fn peers_of(places: &[ReplicaPlace]) -> Vec<PeerId> {
+    places.iter().map(|place| place.peer).collect()
+}
+
+/// Counts a move at each node that has a part in it, unless one has its hands full.
+fn reserve(moves: &mut BTreeMap<PeerId, usize>, group: &GroupDescriptor, next: &Target) -> bool {
+    let parts = group.parts_in(&next.voters, &next.learners);
+    // A member that was replaced or removed does nothing.
+    let free = |peer: &PeerId| moves.get(peer).is_none_or(|count| *count < MOVES_PER_NODE_MAX);
+    if !parts.iter().all(|peer| free(peer) || group.moves(*peer)) {
+        return false;
+    }
+    for peer in parts.into_iter().filter(|peer| !group.moves(*peer)) {
+        *moves.entry(peer).or_default() += 1;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,95 @@
+//! A backup is a reader: the snapshots that follow it hold one state of all partitions below its timestamp.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kotoba_base::level::FeatureLevel;
+use kotoba_consensus::{self};
+use kotoba_db_cluster_proto::v1;
+use kotoba_graph::mvcc::{Filter, ReadOp};
+use kotoba_isolation::{
+    constraints::catalogue::{Catalogue, needs_level_10},
+    reader::PartitionRead,
+};
+use kotoba_placement::Register;
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_runtime::left;
+use tokio::time::{sleep, timeout};
+
+use super::{PAUSE, TransactionManager, commit::proposal::ANSWER};
+
+impl TransactionManager {
+    /// Returns when everything below a fresh timestamp is written, and nothing more will be. The client reads the
+    /// formats of a feature level.
+    pub fn begin_backup(
+        self: &Arc<Self>,
+        readable: FeatureLevel,
+    ) -> BoxFuture<'_, Result<v1::BeginBackupResponse, ClusterError>> {
+        Box::pin(async move {
+            let (shared, database) = (&self.router.handle.shared, self.database());
+            let is_latest = self.hears_meta_group().await?;
+            // A cluster's first reader makes every partition write, which a full disk would refuse. It refuses other writes too.
+            let is_unused = database.id.is_default()
+                && shared.disk_full.load(Ordering::Relaxed)
+                && database.reserved.load(Ordering::Acquire) == 0
+                && [Register::Catalogue, Register::Users]
+                    .iter()
+                    .all(|register| database.registers().get(*register).is_empty());
+            let has_settings = readable.min(shared.level()) >= FeatureLevel::COMMIT_IDS;
+            let registers = || {
+                let mut registers = Arc::unwrap_or_clone(database.registers());
+                registers.remove_transient();
+                Arc::unwrap_or_clone(self.users.accounts()?).save_for(database.id, &mut registers);
+                // Even empty settings tell a restore that the backup implies no older defaults.
+                if has_settings {
+                    registers.set(Register::Settings, self.settings().encode());
+                } else if Catalogue::decode(registers.get(Register::Catalogue))?
+                    .search_indexes
+                    .iter()
+                    .any(needs_level_10)
+                {
+                    let what = "this client cannot back up an index with the analyzer cjk: use the cluster's version of the program";
+                    return Err(ClusterError::new(ErrorCode::Statement, what));
+                }
+                Ok::<Bytes, ClusterError>(
+                    if has_settings { registers } else { registers.below_level_10() }.encode().into(),
+                )
+            };
+            if shared.level() < FeatureLevel::TRANSACTIONS || (is_latest && is_unused) {
+                return Ok(v1::BeginBackupResponse {
+                    number: 0,
+                    registers: if has_settings { registers()? } else { Bytes::new() },
+                });
+            }
+            // Read the registers before the backup's timestamp is allocated: a constraint that is ready by now holds below it.
+            self.timestamps.allocate_timestamp(self.router.deadline()).await?;
+            let registers = registers()?;
+            let mut reader = self.begin().await?;
+            reader.core.only_reads();
+            // Every intent blocks one of these two reads.
+            for question in [ReadOp::NodesLike(vec![Filter::default()]), ReadOp::EdgesLike(Vec::new())] {
+                let ask =
+                    |partition| PartitionRead { limit: 1, ..PartitionRead::new(partition, question.clone()) };
+                reader.core.ask(self.router.partitions().map(ask).collect()).await?;
+            }
+            Ok(v1::BeginBackupResponse { number: reader.core.timestamp().0, registers })
+        })
+    }
+
+    /// Whether this node knows all that the control group has decided. A node that may have missed transactions waits until it does.
+    async fn hears_meta_group(&self) -> Result<bool, ClusterError> {
+        let until = self.router.deadline();
+        loop {
+            let is_latest = matches!(timeout(ANSWER, self.read_control()).await, Ok(true));
+            if is_latest || !self.router.may_have_missed_transactions() {
+                return Ok(is_latest);
+            }
+            if timeout(left(until), sleep(PAUSE)).await.is_err() {
+                let what = "whether the cluster has transactions is not known here: the meta group has no leader that a \
+                            majority answers";
+                return Err(ClusterError::new(ErrorCode::Unavailable, what));
+            }
+        }
+    }
+}

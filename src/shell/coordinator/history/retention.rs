@@ -1,0 +1,157 @@
+//! Changes the [retention policy](Retention), raises its horizon, and proposes collection to the partitions that this node leads.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use kotoba_consensus::raft::GroupId;
+use kotoba_graph::history::{HistoryEntry, Retention};
+use kotoba_placement::{PartitionId, Register};
+use kotoba_rpc::error::{ClusterError, ErrorCode};
+use kotoba_txn::{Outcome, Timestamp};
+use tokio::time::{Instant, sleep};
+
+use crate::TransactionManager;
+
+/// How often a node looks for work, and the longest pause between two rises of the horizon.
+const TICK: Duration = Duration::from_secs(1);
+const ADVANCE_INTERVAL_MAX: Duration = Duration::from_mins(1);
+/// The horizon rises so many times in a retention period.
+pub(crate) const ADVANCES_PER_PERIOD: u64 = 10;
+
+impl TransactionManager {
+    /// The policy as of the last timestamp that this node has allocated, or a later one.
+    pub fn retention(&self) -> Result<Retention, ClusterError> {
+        decode(self.router.handle.database.registers().get(Register::Retention))
+    }
+
+    /// `change` also gets an issued timestamp, and is called again after a concurrent change.
+    pub(crate) async fn change_retention(
+        &self,
+        mut change: impl FnMut(&mut Retention, Timestamp) -> Result<(), ClusterError> + Send,
+    ) -> Result<(), ClusterError> {
+        let changing = self.registers.change_register(Register::Retention, |bytes| {
+            let before = decode(bytes)?;
+            let mut after = before.clone();
+            change(&mut after, self.router.known())?;
+            Ok((after != before).then(|| after.encode()))
+        });
+        changing.await.map(drop)
+    }
+
+    /// Collects a partition up to the horizon, with one entry in flight. Returns whether nothing is left.
+    async fn collect(&self, partition: PartitionId, horizon: Timestamp) -> Result<bool, ClusterError> {
+        if !self.release_pins(partition).await? {
+            return Ok(false);
+        }
+        let reads = Arc::clone(&self.router.reads);
+        if !self.step(true, move || reads.is_collectable(partition, horizon)).await?? {
+            return Ok(true);
+        }
+        while self.propose_history(partition, &HistoryEntry::Collect(horizon)).await? == Outcome::Unfinished
+            && self.router.routing.leads(partition.group())
+        {}
+        // A lock may have held it back.
+        Ok(false)
+    }
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Retention, ClusterError> {
+    Retention::decode(bytes)
+        .ok_or_else(|| ClusterError::new(ErrorCode::Internal, "the retention policy cannot be read"))
+}
+
+/// Raises the horizon while this node leads the meta group.
+pub(crate) async fn advance(weak: Weak<TransactionManager>) {
+    let mut advanced = Instant::now();
+    while let Some((manager, retention)) = tick(&weak, |retention| {
+        retention.period.is_some() || !retention.holds().is_empty() || !retention.erasing.is_empty()
+    })
+    .await
+    {
+        let interval = Duration::from_micros(retention.period.unwrap_or(u64::MAX) / ADVANCES_PER_PERIOD);
+        if advanced.elapsed() >= interval.min(ADVANCE_INTERVAL_MAX)
+            && manager.router.routing.leads(GroupId::META)
+        {
+            advanced = Instant::now();
+            let advancing = manager.change_retention(|retention, now| {
+                // The registers have one version, so this change fails if a graph is created meanwhile.
+                let held = manager
+                    .named_graphs()?
+                    .oldest_held(now.0, retention.period.unwrap_or(u64::MAX))
+                    .map(Timestamp)
+                    // Any reader can create a graph, which must not keep the database above its quota.
+                    .filter(|_| !mutant!(M461) && !manager.database().is_over_quota());
+                let archived = manager
+                    .databases()?
+                    .archive
+                    .get()
+                    .and_then(|archive| archive.hold(manager.database().id));
+                let held = held.into_iter().chain(archived).min();
+                retention.advance_up_to(held, now, &manager.router.handle.database.anchors());
+                Ok(())
+            });
+            if let Some(Err(error)) = unless_stopped(&manager, advancing).await {
+                kotoba_runtime::debug!(%error, "the horizon was not raised");
+            }
+        }
+    }
+}
+
+/// Collects the partitions that this node leads.
+pub(crate) async fn collect(weak: Weak<TransactionManager>) {
+    let mut collected = BTreeMap::<PartitionId, Timestamp>::new();
+    while let Some((manager, retention)) =
+        tick(&weak, |retention| retention.horizon() > Timestamp::ZERO).await
+    {
+        let horizon = retention.horizon();
+        for partition in
+            manager.router.partitions().filter(|partition| manager.router.routing.leads(partition.group()))
+        {
+            if collected.get(&partition) >= Some(&horizon) {
+                continue;
+            }
+            match unless_stopped(&manager, manager.collect(partition, horizon)).await {
+                Some(Ok(true)) => _ = collected.insert(partition, horizon),
+                Some(Err(error)) => kotoba_runtime::debug!(%partition, %error, "history was not collected"),
+                Some(Ok(false)) => {}
+                None => return,
+            }
+        }
+    }
+}
+
+/// Returns after a pause, once the policy gives work. `None`: the node has stopped, or the layout is replaced.
+pub(super) async fn tick(
+    weak: &Weak<TransactionManager>,
+    has_work: fn(&Retention) -> bool,
+) -> Option<(Arc<TransactionManager>, Retention)> {
+    let database = Arc::clone(weak.upgrade()?.database());
+    let mut registers = database.registers.subscribe();
+    loop {
+        database.active().await;
+        let retention = decode(registers.borrow_and_update().get(Register::Retention));
+        if let Some(retention) = retention.ok().filter(has_work) {
+            sleep(TICK).await;
+            return Some((weak.upgrade().filter(|manager| !manager.layout().is_replaced())?, retention));
+        }
+        registers.changed().await.ok()?;
+    }
+}
+
+/// A stopped node must not be kept alive by retries.
+pub(crate) fn unless_stopped<T>(
+    manager: &TransactionManager,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = Option<T>> {
+    // In a box: the tasks of idle databases stay small.
+    Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = manager.router.handle.commands.closed() => None,
+            done = work => Some(done),
+        }
+    })
+}

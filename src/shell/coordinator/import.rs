@@ -1,0 +1,185 @@
+//! Takes a batch of an import: checks its edges' targets once, and proposes one [`ImportEntry`] to each partition.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join_all};
+use kotoba_base::{level::FeatureLevel, limits::LABEL_BYTES_MAX};
+use kotoba_db_cluster_proto::v1;
+use kotoba_graph::{
+    Block, Cid, RequestId,
+    commit::Preamble,
+    import::{BATCH_BLOCKS_MAX, BATCH_BYTES_MAX, BLOCK_BYTES_MAX, ImportEntry},
+    single::{UNDECIDED, check_marks},
+};
+use kotoba_node::writes::Session;
+use kotoba_placement::{PartitionId, partition_of};
+use kotoba_rpc::{
+    error::{ClusterError, ErrorCode},
+    wire::{errors::malformed, marks::check_types},
+};
+use kotoba_txn::{Outcome, Timestamp, WriteScope};
+
+use crate::TransactionManager;
+
+/// The blocks of one partition.
+#[derive(Default)]
+struct Share {
+    positions: Vec<u32>,
+    targets: Vec<Target>,
+}
+
+#[derive(Clone, Copy)]
+struct Target {
+    partition: PartitionId,
+    node: Cid,
+    generation: u64,
+}
+
+impl TransactionManager {
+    pub fn import_batch<'a>(
+        &'a self,
+        request: v1::ImportBatchRequest,
+        user: &'a str,
+    ) -> BoxFuture<'a, Result<v1::ImportBatchResponse, ClusterError>> {
+        Box::pin(async move {
+            let v1::ImportBatchRequest { client_id, request_id, blocks } = request;
+            let (session, _work) =
+                (Session { client_id, request_id, acked_below: request_id }, self.drain.admit()?);
+            session.check()?;
+            self.router.await_level(FeatureLevel::COMMIT_IDS, self.router.deadline()).await?;
+            self.database().check_quota(|| false)?;
+            let partitions = self.layout().partitions;
+            let (shares, blocks) =
+                self.step(true, move || split(&blocks, partitions).map(|shares| (shares, blocks))).await??;
+            shares.keys().try_for_each(|partition| self.router.handle.check_room(*partition))?;
+
+            let known = self.timestamps.allocate_timestamp(self.router.deadline()).await?;
+            let targets =
+                shares.values().flat_map(|share| &share.targets).map(|target| (*target, Timestamp::ZERO));
+            let mut generations = self.generations(targets.collect()).await?.into_iter();
+            let (until, mut proposals) = (self.router.deadline(), Vec::new());
+            for (partition, share) in &shares {
+                let ended = share
+                    .targets
+                    .iter()
+                    .zip(&mut generations)
+                    .filter(|(target, found)| target.generation != *found)
+                    .count();
+                let blocks = share.positions.iter().map(|position| &blocks[*position as usize][..]).collect();
+                let entry = ImportEntry { are_targets_live: ended == 0, blocks }
+                    .encode(&session.client_id, RequestId(request_id));
+                proposals.push(self.proposer.propose_answered(
+                    *partition,
+                    Preamble { user, known, is_batch: false }.before(entry),
+                    WriteScope::All,
+                    until,
+                ));
+            }
+
+            let (mut response, mut unconfirmed) = (v1::ImportBatchResponse::default(), Vec::new());
+            for (share, answer) in shares.into_values().zip(try_join_all(proposals).await?) {
+                match answer {
+                    Ok(Outcome::Imported(created, timestamp)) => {
+                        response.created += created;
+                        self.database().learn_timestamp(timestamp);
+                        // The check above has seen the locks of all deletions up to `known`, but a retry must not rely on it.
+                        if created > 0 && timestamp.stride_start() != known.stride_start() {
+                            unconfirmed.extend(share.targets.into_iter().map(|target| (target, timestamp)));
+                        }
+                    }
+                    Ok(Outcome::Unfinished) => {
+                        return Err(ClusterError::Unavailable(
+                            "the database is being repartitioned or dropped".into(),
+                        ));
+                    }
+                    // After a repartitioning the session knows the request with other blocks.
+                    Ok(_) | Err(_) => response.refused.extend(share.positions),
+                }
+            }
+            self.confirm_targets(unconfirmed).await.map(|()| response)
+        })
+    }
+
+    /// Fails if a transaction has deleted a target without seeing its edge.
+    async fn confirm_targets(&self, edges: Vec<(Target, Timestamp)>) -> Result<(), ClusterError> {
+        let found = self.generations(edges.clone()).await?;
+        match edges.iter().zip(found).find(|((target, _), found)| *found > target.generation) {
+            None => Ok(()),
+            Some(((target, _), found)) if found == UNDECIDED.0 => Err(ClusterError::new(
+                ErrorCode::UnknownOutcome,
+                format!("{} is locked by a transaction", target.node),
+            )),
+            Some(((target, _), _)) => Err(ClusterError::new(
+                ErrorCode::EndpointMissing,
+                format!("the edge's target {} is deleted", target.node),
+            )),
+        }
+    }
+
+    /// The [generation](kotoba_graph::single::target_life) of each target, with one request to each partition.
+    async fn generations(&self, targets: Vec<(Target, Timestamp)>) -> Result<Vec<u64>, ClusterError> {
+        let mut asked = BTreeMap::<PartitionId, Vec<(Cid, u64)>>::new();
+        targets
+            .iter()
+            .for_each(|(target, at)| asked.entry(target.partition).or_default().push((target.node, at.0)));
+        let ask = |(partition, mut nodes): (PartitionId, Vec<(Cid, u64)>)| async move {
+            nodes.sort_unstable();
+            nodes.dedup();
+            self.router.target_lives(partition, nodes.clone()).await.map(|found| (partition, (nodes, found)))
+        };
+        let answers = BTreeMap::from_iter(try_join_all(Vec::from_iter(asked.into_iter().map(ask))).await?);
+        let generation = |(target, at): (Target, Timestamp)| {
+            let (nodes, found) = &answers[&target.partition];
+            found[nodes.partition_point(|node| *node < (target.node, at.0))]
+        };
+        Ok(targets.into_iter().map(generation).collect())
+    }
+}
+
+/// Checks the blocks as their single operations would be checked, and groups them by partition.
+fn split(blocks: &[Bytes], partitions: u32) -> Result<BTreeMap<PartitionId, Share>, ClusterError> {
+    let sizes = || blocks.iter().map(Bytes::len);
+    if blocks.len() > BATCH_BLOCKS_MAX
+        || sizes().sum::<usize>() > BATCH_BYTES_MAX
+        || sizes().max() > Some(BLOCK_BYTES_MAX)
+    {
+        let what = format!(
+            "a batch has at most {BATCH_BLOCKS_MAX} blocks, of {BLOCK_BYTES_MAX} bytes each and {BATCH_BYTES_MAX} together"
+        );
+        return Err(ClusterError::new(ErrorCode::TooLarge, what));
+    }
+    let (mut shares, partition_of) =
+        (BTreeMap::<_, Share>::new(), |node: Cid| partition_of(&node.to_bytes(), partitions));
+    for (position, block) in (0..).zip(blocks) {
+        let is_name = |key_or_label: Option<&String>| {
+            key_or_label.is_none_or(|name| (1..=LABEL_BYTES_MAX).contains(&name.len()))
+        };
+        let (node, target, properties, marks) = match Block::decode_with_marks(block) {
+            Ok((Block::Node(node), marks)) if is_name(node.key.as_ref()) => {
+                (Cid::of(block), None, node.properties, marks)
+            }
+            Ok((Block::Edge(edge), marks))
+                if is_name(Some(&edge.label)) && edge.target_generation != UNDECIDED =>
+            {
+                let target = Target {
+                    partition: partition_of(edge.target),
+                    node: edge.target,
+                    generation: edge.target_generation.0,
+                };
+                (edge.source, Some(target), edge.properties, marks)
+            }
+            _ => {
+                return Err(malformed(format!(
+                    "block {position} of the batch is not the first block of a node or an edge"
+                )));
+            }
+        };
+        check_marks(&marks)?;
+        check_types(&marks, &properties)?;
+        let share = shares.entry(partition_of(node)).or_default();
+        share.positions.push(position);
+        share.targets.extend(target);
+    }
+    Ok(shares)
+}
