@@ -118,7 +118,7 @@ impl<'a> ChangeScan<'a> {
 impl ChangeRow {
     /// `None`: the version is older than the activation, and has no row.
     pub(super) fn key(self, group: GroupId, activation: Option<Activation>) -> Option<ChangeKey> {
-        let timestamp = if mutant!(M322) {
+        let timestamp = if mutant!(ImportDerivesEarlyChangeRows) {
             activation.and(self.when.number)
         } else {
             activation?.timestamp_of(self.when)

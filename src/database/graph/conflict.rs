@@ -187,9 +187,13 @@ impl Subject {
         };
         keys.extend(marks.labels.iter().map(|name| label(name)));
         // Unlike the index, this covers nodes without labels: a scan finds those by value too.
-        for (name, stored) in properties.iter().filter(|_| !mutant!(M326) || !marks.labels.is_empty()) {
+        for (name, stored) in
+            properties.iter().filter(|_| !mutant!(UnlabelledValuesLackKeys) || !marks.labels.is_empty())
+        {
             let kind = marks.types.get(name).map(String::as_str);
-            let kind = kind.or((mutant!(M327) && matches!(stored, Value::Float(_))).then_some("float"));
+            let kind = kind
+                .or((mutant!(FloatKeyDiffersFromInteger) && matches!(stored, Value::Float(_)))
+                    .then_some("float"));
             keys.extend(brief(stored, kind).map(|hash| value(name, &hash)));
         }
         keys

@@ -215,7 +215,7 @@ pub(super) fn closed_timestamp(
 ) -> Result<Timestamp, StoreError> {
     let issued = |(key, _): &Row| {
         let (prefix, attempt, _) = split_held_key(group, key).ok_or(StoreError::Damaged("a lock"))?;
-        let order = if mutant!(M383) { Order::Ascending } else { Order::Descending };
+        let order = if mutant!(ClosedTimestampRegresses) { Order::Ascending } else { Order::Descending };
         let mut clock = Ok(Timestamp::ZERO);
         view.scan(&KeyRange { start: key.clone(), ..KeyRange::prefix(prefix) }, order, &mut |_, row| {
             if !row.is_empty() {

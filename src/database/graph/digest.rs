@@ -64,7 +64,7 @@ pub(crate) fn id_sum(entity: &[u8], id: Option<i64>) -> u128 {
 
 /// Whether a row belongs to the state that replicas must agree on.
 pub(crate) fn counts(key: &[u8]) -> bool {
-    let forgotten = mutant!(M54) && matches!(table_of(key), Some(SESSION | OUTCOME));
+    let forgotten = mutant!(SnapshotOmitsSessions) && matches!(table_of(key), Some(SESSION | OUTCOME));
     !forgotten && !matches!(table_of(key), None | Some(APPLIED | IMPORTING | LAYOUT))
 }
 

@@ -194,7 +194,7 @@ impl<S: Sink> ProjectionRefresher<S> {
             ReadOp::Changes(_) if resume.as_deref() == Some(ChangeQuery::EXPIRED) => return Err(Expired),
             // An edge may come before its source's version, in another page.
             ReadOp::Changes(query @ ChangeQuery { entities: Entities::All, .. })
-                if resume.is_some() && !mutant!(M349) =>
+                if resume.is_some() && !mutant!(EdgesAppliedBeforeSources) =>
             {
                 let [nodes, edges] = [Entities::Nodes, Entities::Edges]
                     .map(|entities| Arc::new(ReadOp::Changes(ChangeQuery { entities, ..*query })));
@@ -221,7 +221,7 @@ impl<S: Sink> ProjectionRefresher<S> {
 
     fn on_node(&mut self, node: &Found) {
         let id = node.identity;
-        let is_next_generation = node.generation != self.generation(&id) && !mutant!(M340);
+        let is_next_generation = node.generation != self.generation(&id) && !mutant!(ProjectionKeepsOldEdges);
         if node.deleted || is_next_generation {
             self.sink.remove_node(&id);
             if self.generations.contains_key(&id) {
@@ -240,7 +240,7 @@ impl<S: Sink> ProjectionRefresher<S> {
             self.parked_bytes -= PARKED_BYTES + edge.block.len();
             let has_source = edge.edge.as_ref().is_some_and(|ends| {
                 self.live_generation(&ends.source)
-                    .is_some_and(|live| live == source_generation || mutant!(M351))
+                    .is_some_and(|live| live == source_generation || mutant!(ParkedEdgeIgnoresGeneration))
             });
             if has_source && !node.deleted && target_generation(&edge) == node.generation {
                 self.sink.put_edge(&edge);
@@ -261,7 +261,7 @@ impl<S: Sink> ProjectionRefresher<S> {
         match self.live_generation(&ends.target) {
             Some(live) if live == ends.target_generation => self.sink.put_edge(&edge),
             Some(live) if live > ends.target_generation => {}
-            _ if mutant!(M350) => {}
+            _ if mutant!(EdgeWithUnknownTargetDropped) => {}
             _ => {
                 self.unknown_targets.insert(ends.target);
                 self.parked_bytes += PARKED_BYTES + edge.block.len();

@@ -153,8 +153,11 @@ impl ConstraintSet {
             Ok::<Vec<_>, StoreError>(self.watched.iter().map(value).collect())
         };
         let next = values(next)?;
-        let is_constrained =
-            if mutant!(M271) { next.iter().all(Option::is_some) } else { next.iter().any(Option::is_some) };
+        let is_constrained = if mutant!(CheckRequiresAllLabels) {
+            next.iter().all(Option::is_some)
+        } else {
+            next.iter().any(Option::is_some)
+        };
         Ok(is_constrained && before.map(values).transpose()? != Some(next))
     }
 }
@@ -179,7 +182,7 @@ impl Applying<'_> {
         if guard.version > self.defined.guard.version {
             *self.defined = Defined { guard, since: self.index.0 };
             let row = postcard::to_allocvec(self.defined).expect("plain data always encodes");
-            if !mutant!(M272) {
+            if !mutant!(ConstraintsNotPersisted) {
                 self.overlay.replace(&rows::key(self.group, GUARD, &[]), &row)?;
             }
         }
@@ -207,7 +210,7 @@ impl Applying<'_> {
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
         let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
-            || entry.is_one_phase() && !mutant!(M270);
+            || entry.is_one_phase() && !mutant!(OnePhaseAcceptsOldCatalogue);
         if writes && terms.version < self.defined.guard.version {
             return Ok(Outcome::Refused);
         }

@@ -359,7 +359,7 @@ impl GraphMachine {
             sums.content
         };
         let applied = Applied { position, digest };
-        let stored = if mutant!(M61) { &self.applied } else { &applied };
+        let stored = if mutant!(AppliedIndexStoredLate) { &self.applied } else { &applied };
         stored.write(self.group, &mut batch);
         store.commit(batch)?;
         (self.applied, self.content, self.level, self.clock) = (applied, sums.content, level, clock);

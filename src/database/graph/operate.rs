@@ -101,7 +101,7 @@ impl Applying<'_> {
             Admission::Answer(Err(refusal)) => return Ok((Err(refusal), Report::default())),
             Admission::New => {}
         }
-        if extras.after > self.clock && !mutant!(M196) {
+        if extras.after > self.clock && !mutant!(WriteIgnoresClientTimestamp) {
             self.set_clock(extras.after)?;
         }
         self.prepare_single_write(false)?;
@@ -137,7 +137,7 @@ impl Applying<'_> {
 
     /// Whether no transaction has locked a row.
     fn is_free(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
-        let is_locked = self.holder_of(row)?.is_some() && !mutant!(M195);
+        let is_locked = self.holder_of(row)?.is_some() && !mutant!(SingleWriteIgnoresLock);
         Ok(if is_locked { Err(GraphError::Locked { cid }) } else { Ok(()) })
     }
 
@@ -221,7 +221,7 @@ impl Applying<'_> {
         }
         // A one-phase commit may have deleted the target at a timestamp that the client already knew when it checked.
         if self.activation.is_some()
-            && !mutant!(M334)
+            && !mutant!(EdgeToDeletedTargetAccepted)
             && let Some(row) = self.overlay.peek(&rows::cid_key(self.group, rows::ENDED, edge.target))?
             && rows::parse_ended_row(&row)? != edge.target_generation
         {
@@ -383,7 +383,7 @@ impl Applying<'_> {
         let next =
             Next { version, generation, deleted, when: self.when(self.clock), activation: self.activation };
         self.log_change(identity, entity.head.kind(), next.when, Some(entity.head.index));
-        if deleted && !mutant!(M179) {
+        if deleted && !mutant!(DeletedNodeCachedAsLive) {
             self.living.remove(identity);
         }
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)?;

@@ -163,7 +163,7 @@ impl<'s> Overlay<'s> {
         let at = self.load(key)?;
         let Slot { details, is_changed, .. } = self.slots[at];
         Ok(match details.map(|place| &self.details[place as usize].before) {
-            _ if is_changed && mutant!(M60) => self.store.get(key)?,
+            _ if is_changed && mutant!(BatchMissesOwnWrites) => self.store.get(key)?,
             _ if is_changed => self.batch.change(at).to_value(),
             Some(Before::Value(value)) => Some(value.clone()),
             Some(Before::Absent) | None => None,
@@ -269,7 +269,7 @@ impl<'s> Overlay<'s> {
             if !slot.is_changed {
                 return false;
             }
-            if counts(change.key) && (change.value.is_some() || !mutant!(M59)) {
+            if counts(change.key) && (change.value.is_some() || !mutant!(DigestIgnoresRemovedRows)) {
                 let details = slot.details.map(|place| &details[place as usize]);
                 let after = details
                     .and_then(|details| details.sum)

@@ -113,7 +113,12 @@ impl ReadSet {
     /// Adds what the results of a read depend on: an edge vanishes with its source.
     pub fn add_results(&mut self, partition: GroupId, page: &ReadResponse) {
         let mut last = None;
-        for edge in page.found.iter().filter_map(|found| found.edge.as_ref()).filter(|_| !mutant!(M328)) {
+        for edge in page
+            .found
+            .iter()
+            .filter_map(|found| found.edge.as_ref())
+            .filter(|_| !mutant!(EdgeReadOmitsSource))
+        {
             if last.replace(edge.source) != Some(edge.source) {
                 self.insert(Some(partition), conflict::deletion_of(&edge.source));
             }
@@ -173,7 +178,8 @@ impl ReadSet {
     /// transaction has looked at in its results.
     #[must_use]
     pub fn within(&self, partition: GroupId, properties: &PropertySet) -> Option<ReadKeys> {
-        let is_within = self.partitions().all(|read| read == partition || mutant!(M246));
+        let is_within =
+            self.partitions().all(|read| read == partition || mutant!(OnePhaseIgnoresRemoteReads));
         (is_within && self.len <= bound!(SMALL_PREDICATES_MAX, 3)).then(|| self.keys(properties))
     }
 
@@ -242,7 +248,11 @@ impl ReadSet {
     }
 
     fn with(&self, properties: &PropertySet) -> PropertySet {
-        let mut all = if mutant!(M332) { PropertySet::default() } else { self.properties.clone() };
+        let mut all = if mutant!(SearchPropertiesNotRecorded) {
+            PropertySet::default()
+        } else {
+            self.properties.clone()
+        };
         all.extend(properties);
         all
     }

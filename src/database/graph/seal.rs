@@ -71,7 +71,7 @@ impl Applying<'_> {
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
-        self.seal.epoch.is_sealed() && !mutant!(M440)
+        self.seal.epoch.is_sealed() && !mutant!(SealedPartitionAcceptsWrites)
     }
 
     /// Whether the seal is that of a drop, which still lets erasures in. Under the seal of a switch the target would miss them.

@@ -295,10 +295,10 @@ impl Sessions {
         encode(&mut outcome);
         let session = self.session(client);
         session.row.last_used = index;
-        if !mutant!(M53) {
+        if !mutant!(RequestOutcomeNotRecorded) {
             session.insert(group, overlay, request, &outcome);
         }
-        let kept = if mutant!(M56) { 2 } else { SESSION_OUTCOMES_MAX };
+        let kept = if mutant!(SessionKeepsTwoOutcomes) { 2 } else { SESSION_OUTCOMES_MAX };
         while session.window.outcomes().len() > kept {
             session.forget_smallest(group, overlay);
         }
@@ -463,7 +463,7 @@ impl Sessions {
         }
         let row_key = session_key(self.group, client);
         let row = overlay.get(&row_key)?;
-        let Some(row) = row.filter(|_| !mutant!(M55)) else {
+        let Some(row) = row.filter(|_| !mutant!(SessionsInMemoryOnly)) else {
             return Ok(false);
         };
         let saved = Some(row_sum(&row_key, &row));
@@ -553,7 +553,7 @@ fn outcome_key(group: GroupId, client: ClientKey, id: u64) -> [u8; KEY_PREFIX + 
 fn recall(row: Option<Bytes>, print: &Fingerprint) -> Result<Result<Bytes, GraphError>, StoreError> {
     let row = row.ok_or(StoreError::Damaged("an outcome"))?;
     let (first, outcome) = row.split_first_chunk().ok_or(StoreError::Damaged("an outcome"))?;
-    if first != print && !mutant!(M58) {
+    if first != print && !mutant!(ReusedRequestIdUnchecked) {
         return Ok(Err(GraphError::RequestReused));
     }
     Ok(Ok(row.slice_ref(outcome)))

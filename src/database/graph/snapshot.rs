@@ -453,7 +453,7 @@ fn import_released<S: GraphStore>(
 
 /// Takes the old state away. The applied position is the first row to go: a part of that state is never taken for one.
 fn begin<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
-    if !mutant!(M62) {
+    if !mutant!(SnapshotImportKeepsOldRows) {
         store.end_group(group)?;
     }
     let mut batch = Batch::new();

@@ -203,7 +203,7 @@ impl Stored {
             Ok(Block::Version(version)) => (
                 Some(Cid::of(&block)),
                 version.generation,
-                if mutant!(M264) { head.deleted } else { version.deleted },
+                if mutant!(OldVersionUsesNewestTombstone) { head.deleted } else { version.deleted },
             ),
             Ok(Block::Node(_) | Block::Edge(_)) => (None, Generation::FIRST, false),
             Err(_) => return Err(StoreError::Damaged("a block")),
@@ -566,7 +566,9 @@ impl Builder {
         let entity = self.last.as_ref().expect("a version was just written");
         let change = ChangeRow { identity: entity.identity, kind: entity.head.kind(), when, predecessor };
         let key = change.key(self.group, self.activation);
-        if let Some(key) = key.filter(|key| !self.horizon.has_collected(key) || mutant!(M374)) {
+        if let Some(key) =
+            key.filter(|key| !self.horizon.has_collected(key) || mutant!(ImportRevivesCollectedChanges))
+        {
             change.write(&key, rows);
         }
     }

@@ -53,7 +53,7 @@ pub(super) fn validate(
     query: &ConflictQuery,
     hints: &Hints,
 ) -> Result<ReadResponse, StoreError> {
-    if !level::has_changes_since(view, group, query.since)? && !mutant!(M321) {
+    if !level::has_changes_since(view, group, query.since)? && !mutant!(ValidationIgnoresActivation) {
         return Ok(conflict(Identity::default()));
     }
     let is_conflict = &mut |intent: Versions| Ok(query.reads.conflicts(&intent.keys()?));
@@ -85,7 +85,7 @@ pub(super) fn candidates(
             for block in write
                 .before
                 .into_iter()
-                .filter(|_| !mutant!(M403))
+                .filter(|_| !mutant!(ResidualSkipsOldVersions))
                 .chain([write.after])
                 .filter(|block| !ends_life(block))
             {
@@ -95,7 +95,7 @@ pub(super) fn candidates(
         }
         Ok(bytes > bound!(CANDIDATE_BYTES_MAX, 2048) || examined > PAGE_ROWS.min(request.limit as usize))
     };
-    if !mutant!(M404)
+    if !mutant!(ResidualSkipsIntents)
         && !conflicting_holders(view, group, request, hints.locked.as_ref(), &mut overflows)?.is_empty()
     {
         return Ok(incomplete);
@@ -123,7 +123,7 @@ fn scan_changes(
     query: &ConflictQuery,
     known: Option<&[Vec<u8>]>,
 ) -> Result<ReadResponse, StoreError> {
-    let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(M329))));
+    let since = Timestamp(query.since.0.saturating_add(u64::from(mutant!(ValidationSkipsStartTimestamp))));
     let range = changes::range(group, since, request.timestamp);
     let (mut rows, mut examined) = (ChangeScan::new(view, range, request.after.as_deref(), known), 0);
     while let Some((key, row)) = rows.next()? {
@@ -231,7 +231,9 @@ impl Applying<'_> {
         if reads.predicates.is_empty() {
             return Ok(Validity::Valid);
         }
-        if self.activation.is_none_or(|activation| since <= activation.floor && !mutant!(M321))
+        if self
+            .activation
+            .is_none_or(|activation| since <= activation.floor && !mutant!(ValidationIgnoresActivation))
             || !self.horizon.keeps_changes_since(since)
         {
             return Ok(Validity::Conflict);
@@ -251,7 +253,7 @@ impl Applying<'_> {
                 }
             }
         }
-        if *self.locked == 0 || mutant!(M330) {
+        if *self.locked == 0 || mutant!(KeyValidationIgnoresIntents) {
             return Ok(Validity::Valid);
         }
         examined = examined.saturating_add(usize::try_from(*self.locked).unwrap_or(usize::MAX));

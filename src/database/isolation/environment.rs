@@ -130,7 +130,7 @@ impl PropertyReads {
     }
 
     pub fn add_all(&self) {
-        if !mutant!(M336) {
+        if !mutant!(WholeEntityReadNotRecorded) {
             *self.lock() = PropertySet::All;
         }
     }

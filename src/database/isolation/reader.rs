@@ -176,7 +176,7 @@ pub async fn read(
         });
         let answers = transport.serve(reads.collect(), options, failures).await;
         // A deposed leader must not serve the reread of a locked row.
-        if !mutant!(M248) {
+        if !mutant!(RereadSkipsLeadershipCheck) {
             options.window = None;
         }
         // Only the leader is sure to have applied the resolution of a lock.

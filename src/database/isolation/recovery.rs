@@ -33,8 +33,11 @@ pub async fn abort(
 ) -> Result<(), ClusterError> {
     // At the primary too: the abort has resolved only one page.
     if let Outcome::Decided(decision) = logs.propose(partition_of(primary)?, &Entry::Abort(attempt)).await? {
-        logs.resolve(partition, &Entry::Finish { attempt, decision: decision.filter(|_| !mutant!(M253)) })
-            .await?;
+        logs.resolve(
+            partition,
+            &Entry::Finish { attempt, decision: decision.filter(|_| !mutant!(CommittedIntentRolledBack)) },
+        )
+        .await?;
     }
     Ok(())
 }
@@ -50,7 +53,7 @@ pub async fn complete(
     let finish = Entry::Finish { attempt, decision: Some(commit_ts) };
     for &secondary in secondaries {
         let resolved = logs.resolve(partition_of(secondary)?, &finish).await;
-        if !mutant!(M254) {
+        if !mutant!(CleanupIgnoresResolveFailure) {
             resolved?;
         }
     }

@@ -149,8 +149,9 @@ impl Step {
         let mut cursor = self.statement.run(graph, self.parameters.clone(), self.context.clone()).await?;
         if let Some(is_complete) = self.is_complete {
             let rows = encode(&cursor.next(self.rows).await?, self.encoded_rows.len());
-            let has_other_rows = rows.as_ref() != Some(&self.encoded_rows) && !mutant!(M408);
-            if has_other_rows || cursor.is_complete() != is_complete && !mutant!(M409) {
+            let has_other_rows =
+                rows.as_ref() != Some(&self.encoded_rows) && !mutant!(ReplayIgnoresChangedRows);
+            if has_other_rows || cursor.is_complete() != is_complete && !mutant!(ReplayIgnoresExtraRows) {
                 return Ok(false);
             }
         }

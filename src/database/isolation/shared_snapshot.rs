@@ -41,7 +41,7 @@ impl SharedSnapshot {
 
     /// All partitions have admitted the timestamp of a reader that began at `epoch`. Returns that reader's snapshot.
     pub fn share(&mut self, epoch: u64, timestamp: Timestamp, admitted: GroupMap<Index>) -> ReadSnapshot {
-        if self.epoch == epoch || mutant!(M424) {
+        if self.epoch == epoch || mutant!(StaleSnapshotShared) {
             self.snapshot = Some((timestamp, admitted.clone()));
         }
         ReadSnapshot::admitted(timestamp, admitted, Locality::SharedSnapshot)

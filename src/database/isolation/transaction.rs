@@ -221,10 +221,14 @@ impl Transaction {
     /// Takes a projection if it equals the snapshot. With `may_move`, a transaction that has observed nothing takes a later one.
     pub fn offer_projection(&mut self, projection: &Arc<ProjectionSnapshot>, may_move: bool) {
         // An earlier statement can have observed what leaves no trace here, such as a search without hits.
-        let has_observed = (self.statements > 1 || self.has_observed_timestamp) && !mutant!(M388)
+        let has_observed = (self.statements > 1 || self.has_observed_timestamp)
+            && !mutant!(SnapshotMovesAfterStatement)
             || !self.reads.is_empty()
             || self.snapshot.may_have_been_read();
-        if projection.from > self.timestamp() && may_move && (!has_observed || mutant!(M352)) {
+        if projection.from > self.timestamp()
+            && may_move
+            && (!has_observed || mutant!(SnapshotMovesAfterRead))
+        {
             self.move_to(self.snapshot.later(projection.through));
         }
         self.snapshot.adopt(projection, &*self.supervisor);
@@ -256,7 +260,7 @@ impl Transaction {
 
     /// Forgets a statement of which the client has seen nothing. The write set keeps a savepoint.
     pub fn undo_statement(&mut self, reads: ReadSavepoint) {
-        if !mutant!(M295) {
+        if !mutant!(StatementRestartKeepsWrites) {
             self.write_set.roll_back_to_savepoint();
         }
         self.write_set.set_savepoint();
@@ -270,9 +274,13 @@ impl Transaction {
         self.widen_unique_reads(snapshot.constraints().map(|constraints| constraints.version));
         // All properties count: earlier writes are whole versions, which will follow those of the new snapshot.
         self.record_nodes(Vec::from_iter(self.write_set.nodes.keys().copied()));
-        let properties = &if mutant!(M335) { self.supervisor.properties().get() } else { PropertySet::All };
+        let properties = &if mutant!(RefreshSkipsUnreadProperties) {
+            self.supervisor.properties().get()
+        } else {
+            PropertySet::All
+        };
         let mut reader = Validator::new(&*self.environment, &*self.supervisor, snapshot.timestamp(), None);
-        if !mutant!(M296)
+        if !mutant!(RefreshSkipsValidation)
             && !self.reads.validate(self.timestamp(), properties, None, &mut reader, || ()).await?
         {
             return Ok(false);

@@ -479,7 +479,7 @@ impl WriteSet {
 
     fn note_write(&mut self, identity: Identity) {
         self.checked = None;
-        if let Some(journal) = self.journal.as_mut().filter(|_| !mutant!(M395)) {
+        if let Some(journal) = self.journal.as_mut().filter(|_| !mutant!(ForkMissesLatestWrites)) {
             journal.insert(identity);
         }
     }
@@ -514,7 +514,7 @@ impl WriteSet {
             if let Some(old) = changed.now.as_ref().and_then(|node| entry_of(node, name)) {
                 index.remove(&old);
             }
-            if !mutant!(M249) || changed.now.is_none() {
+            if !mutant!(ValueIndexLosesRewrittenNode) || changed.now.is_none() {
                 index.extend(now.as_ref().and_then(|node| entry_of(node, name)));
             }
         }

@@ -44,7 +44,7 @@ impl Capacities {
     /// Whether a node has room for so many arriving replicas of a size. `None`: a report is missing.
     #[must_use]
     pub fn fits(&self, peer: PeerId, replicas: usize, partition_bytes: Option<u64>) -> Option<bool> {
-        if peer.is_tie_breaker() || mutant!(M389) {
+        if peer.is_tie_breaker() || mutant!(RebuildIgnoresDiskSpace) {
             return Some(true);
         }
         let (capacity, needed) =

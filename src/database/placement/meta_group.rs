@@ -269,7 +269,7 @@ impl MetaGroup {
 
     /// `level` is what a node can do that the command lets in.
     fn carry_out(&mut self, command: MetaCommand, level: FeatureLevel) -> Result<MetaOutcome, LevelRefusal> {
-        if lets_in(&command) && level < self.level && !mutant!(M177) {
+        if lets_in(&command) && level < self.level && !mutant!(JoinIgnoresFeatureLevel) {
             return Err(LevelRefusal::Joiner { needed: self.level });
         }
         let outcome = self.state.apply_with_absent(command, &self.absent);
@@ -280,7 +280,7 @@ impl MetaGroup {
     fn raise(&mut self, level: FeatureLevel, able: &[PeerId]) -> Result<MetaOutcome, LevelRefusal> {
         if level > self.level {
             let unable = self.state.followers().find(|peer| !able.contains(peer));
-            if let Some(peer) = unable.filter(|_| !mutant!(M108)) {
+            if let Some(peer) = unable.filter(|_| !mutant!(LevelRaiseIgnoresNewMember)) {
                 return Err(LevelRefusal::Member(peer));
             }
             if let Some(settings) = Registers::implied_settings(self.level)

@@ -141,7 +141,7 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
         let partition_bytes = capacities.partition_bytes(self.state);
-        let unknown_fits = !self.needs_reports || mutant!(M392);
+        let unknown_fits = !self.needs_reports || mutant!(UnreportedDiskAssumedFree);
         self.steps(|peer, arriving| capacities.fits(peer, arriving, partition_bytes).unwrap_or(unknown_fits))
     }
 

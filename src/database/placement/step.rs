@@ -34,8 +34,11 @@ pub fn next_step_towards(
     if current.is_joint() || desired.voters.is_empty() {
         return None;
     }
-    if let Some(&stray) =
-        current.learners.iter().find(|learner| !desired.is_member(**learner)).filter(|_| !mutant!(M175))
+    if let Some(&stray) = current
+        .learners
+        .iter()
+        .find(|learner| !desired.is_member(**learner))
+        .filter(|_| !mutant!(UnwantedLearnerKept))
     {
         return Some(ConfigurationChange::Remove(stray));
     }

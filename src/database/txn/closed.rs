@@ -16,15 +16,19 @@ const ROUNDS_MAX: usize = 32;
 /// here yet. Single writes and one-phase commits land at the clock or above.
 #[must_use]
 pub fn closed_timestamp(clock: Timestamp, locks: impl IntoIterator<Item = Timestamp>) -> Timestamp {
-    let clock = Timestamp(clock.0 + u64::from(mutant!(M362)));
-    locks.into_iter().filter(|_| !mutant!(M363)).map(Timestamp::including).fold(clock, Timestamp::min)
+    let clock = Timestamp(clock.0 + u64::from(mutant!(ClosedTimestampAboveClock)));
+    locks
+        .into_iter()
+        .filter(|_| !mutant!(ClosedTimestampIgnoresIntents))
+        .map(Timestamp::including)
+        .fold(clock, Timestamp::min)
 }
 
 impl Timestamp {
     /// The lowest snapshot that includes a commit at this timestamp.
     #[must_use]
     pub fn including(self) -> Self {
-        Self(self.0.saturating_add(u64::from(!mutant!(M367))))
+        Self(self.0.saturating_add(u64::from(!mutant!(BookmarkExcludesOwnCommit))))
     }
 }
 
@@ -53,7 +57,10 @@ impl<I: Copy> SafeTimestamp<I> {
 
     /// Takes the closed timestamp of one replica of each partition. `None`: no replica has answered.
     pub fn on_closed(&mut self, partitions: impl IntoIterator<Item = Option<Timestamp>>) {
-        let least = partitions.into_iter().filter(|closed| closed.is_some() || !mutant!(M365)).min();
+        let least = partitions
+            .into_iter()
+            .filter(|closed| closed.is_some() || !mutant!(SafeTimestampSkipsPartition))
+            .min();
         self.safe = self.safe.max(least.flatten().unwrap_or_default());
     }
 
@@ -71,7 +78,7 @@ impl<I: Copy> SafeTimestamp<I> {
     /// The leaders have admitted a reader at `timestamp`, and `changed` of them have an intent or a version from `since` on.
     /// Returns whether none has, so that the round need not advance the clocks.
     pub fn on_admitted(&mut self, since: Timestamp, timestamp: Timestamp, changed: usize) -> bool {
-        let is_unchanged = changed == 0 || changed == 1 && mutant!(M368);
+        let is_unchanged = changed == 0 || changed == 1 && mutant!(RenewalIgnoresChange);
         if is_unchanged {
             self.unchanged = (since, timestamp);
         }
@@ -90,7 +97,9 @@ impl<I: Copy> SafeTimestamp<I> {
     pub fn complete_at(&self, snapshot: Timestamp) -> Option<I> {
         let covered = self.coverage(snapshot);
         let mut rounds = self.rounds.iter().rev();
-        rounds.find(|(timestamp, _)| *timestamp <= covered || mutant!(M366)).map(|(_, began)| *began)
+        rounds
+            .find(|(timestamp, _)| *timestamp <= covered || mutant!(FreshnessFromUnclosedRound))
+            .map(|(_, began)| *began)
     }
 }
 

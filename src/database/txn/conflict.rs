@@ -82,7 +82,9 @@ impl Predicates {
     #[must_use]
     pub fn coarsened(&self) -> Self {
         let mut coarse = Self::default();
-        for predicate in self.iter().filter(|keys| !mutant!(M325) || !keys.iter().any(|key| key.is_narrow()))
+        for predicate in self
+            .iter()
+            .filter(|keys| !mutant!(CoarseningDropsPredicates) || !keys.iter().any(|key| key.is_narrow()))
         {
             let broad = &predicate[..predicate.partition_point(|key| !key.is_narrow())];
             if !coarse.0.contains(broad) {
@@ -194,7 +196,8 @@ impl ReadKeys {
         {
             return false;
         }
-        self.predicates.matches(&write.after) || self.predicates.matches(&write.before) && !mutant!(M324)
+        self.predicates.matches(&write.after)
+            || self.predicates.matches(&write.before) && !mutant!(ConflictIgnoresOldVersion)
     }
 }
 

@@ -235,7 +235,7 @@ impl<W: Clone, R> Coordinator<W, R> {
                 coordinator.one_phase = Some((from, reads));
                 coordinator.allocate_timestamp();
             }
-            None if mutant!(M183) => coordinator.allocate_timestamp(),
+            None if mutant!(CommitTimestampBeforeLocks) => coordinator.allocate_timestamp(),
             None => coordinator.lock_next(),
         }
         coordinator
@@ -268,7 +268,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     pub fn may_be_committed(&self) -> bool {
         let is_one_phase =
             || self.in_flight.values().any(|purpose| matches!(purpose, Purpose::OnePhase { .. }));
-        matches!(self.phase, Phase::Committing | Phase::Ending(Some(_))) && !(mutant!(M247) && is_one_phase())
+        matches!(self.phase, Phase::Committing | Phase::Ending(Some(_)))
+            && !(mutant!(UnknownCommitReportedFailed) && is_one_phase())
     }
 
     /// Whether another transaction, or the cleanup of abandoned locks, has aborted this one.
@@ -298,7 +299,10 @@ impl<W: Clone, R> Coordinator<W, R> {
             return;
         }
         self.phase = Phase::Validating(at);
-        if mutant!(M183) && self.one_phase.is_none() && !self.parts.values().all(Part::is_locked) {
+        if mutant!(CommitTimestampBeforeLocks)
+            && self.one_phase.is_none()
+            && !self.parts.values().all(Part::is_locked)
+        {
             return self.lock_next();
         }
         self.validate_reads(at);
@@ -390,7 +394,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     }
 
     fn is_locking(&self) -> bool {
-        self.phase == Phase::Locking || mutant!(M183) && matches!(self.phase, Phase::Validating(_))
+        self.phase == Phase::Locking
+            || mutant!(CommitTimestampBeforeLocks) && matches!(self.phase, Phase::Validating(_))
     }
 
     fn is_renewing(&self) -> bool {
@@ -412,7 +417,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// which readers take an intent for aborted.
     fn lock_next(&mut self) {
         let has_record = self.parts[&self.primary].locked > 0;
-        let others_are_first = mutant!(M184)
+        let others_are_first = mutant!(PrimaryLockedLast)
             && self.parts.iter().any(|(partition, part)| *partition != self.primary && !part.is_locked());
         for partition in Vec::from_iter(self.parts.keys().copied()) {
             let chunks = match partition == self.primary {
@@ -435,7 +440,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         match self.phase {
             Phase::Validating(at) => self.validate_reads(at),
             // Readers ignore the intents of a staging transaction, because its commit timestamp will be above theirs.
-            _ if self.is_staged && !mutant!(M289) => {
+            _ if self.is_staged && !mutant!(CommitTimestampWhileStaging) => {
                 self.phase = Phase::EndingStaging;
                 let entry = Entry::Renew { attempt: self.attempt, is_staging: false };
                 self.propose(self.primary, entry, Purpose::EndOfStaging);
@@ -480,8 +485,8 @@ impl<W: Clone, R> Coordinator<W, R> {
     }
 
     fn validate_reads(&mut self, at: Timestamp) {
-        let skips_other_partitions = mutant!(M414) && self.one_phase.is_some();
-        if mutant!(M182) || skips_other_partitions {
+        let skips_other_partitions = mutant!(OnePhaseSkipsOtherPartitions) && self.one_phase.is_some();
+        if mutant!(ReadValidationSkipped) || skips_other_partitions {
             return self.on_validated(true);
         }
         self.outputs.push_back(Output::Validate(at));
@@ -524,7 +529,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         if primary.chunks.len() == 1 {
             primary.locked = 0;
         }
-        if decision.is_some() && mutant!(M191) {
+        if decision.is_some() && mutant!(RecordDeletedBeforeResolve) {
             self.propose(self.primary, Entry::Forget(self.attempt), Purpose::Forget);
         }
         self.resolve_next();
@@ -546,7 +551,10 @@ impl<W: Clone, R> Coordinator<W, R> {
         }
         if self.in_flight.is_empty() {
             self.phase = Phase::Ended;
-            if decision.is_some() && (self.parts.len() > 1 || self.is_staged) && !mutant!(M191) {
+            if decision.is_some()
+                && (self.parts.len() > 1 || self.is_staged)
+                && !mutant!(RecordDeletedBeforeResolve)
+            {
                 self.propose(self.primary, Entry::Forget(self.attempt), Purpose::Forget);
             }
         }

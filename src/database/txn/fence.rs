@@ -49,7 +49,7 @@ impl Fence {
     /// How many of them have to answer.
     #[must_use]
     pub fn quorum(&self) -> usize {
-        self.voters.len() / 2 + usize::from(!mutant!(M359))
+        self.voters.len() / 2 + usize::from(!mutant!(MinorityUpholdsFence))
     }
 
     /// Whether the fence still stood when the first of these answers was requested.

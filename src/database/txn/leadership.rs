@@ -59,12 +59,17 @@ impl Leadership {
         let has_majority = |own: &Option<TermReport>| {
             let follows = |voter: &&ReplicaId| {
                 polled.iter().chain(own).chain([&self.leader]).any(|report| {
-                    report.replica == **voter && (report.term == self.leader.term || mutant!(M418))
+                    report.replica == **voter
+                        && (report.term == self.leader.term || mutant!(HigherTermConfirmsOracle))
                 })
             };
             2 * self.voters.iter().filter(follows).count() > self.voters.len()
         };
-        if mutant!(M417) { requests.iter().any(has_majority) } else { requests.iter().all(has_majority) }
+        if mutant!(OneRequestConfirmsOracle) {
+            requests.iter().any(has_majority)
+        } else {
+            requests.iter().all(has_majority)
+        }
     }
 
     /// The voters to poll, from the `first` one on: as few as can confirm the requests.

@@ -58,7 +58,9 @@ impl LockResolver {
         match record {
             Some(&Record::Committed { at, .. }) => LockAction::Committed(at),
             // The holder has aborted. Or it was cleaned up everywhere meanwhile, and then this intent is gone.
-            None if self.forgotten == Some(holder.attempt) || mutant!(M188) => LockAction::Ignore,
+            None if self.forgotten == Some(holder.attempt) || mutant!(MissingRecordSkipsReread) => {
+                LockAction::Ignore
+            }
             None => {
                 self.forgotten = Some(holder.attempt);
                 LockAction::LookAgain
@@ -68,7 +70,7 @@ impl LockResolver {
                 LockAction::Ignore
             }
             Some(Record::Undecided | Record::Renewed { .. }) => match reader {
-                Reader::Query { .. } if mutant!(M187) => LockAction::Ignore,
+                Reader::Query { .. } if mutant!(UndecidedTakenForAborted) => LockAction::Ignore,
                 Reader::Query { is_impatient: false } => LockAction::Wait,
                 Reader::Committing(own) if holder.attempt < own => LockAction::GiveUp,
                 Reader::Query { is_impatient: true } | Reader::Committing(_) => LockAction::Remove,

@@ -99,7 +99,7 @@ impl LockTable {
             Some(at) => {
                 self.locks[at] = lock;
                 // The old lock may have blocked earlier waiters.
-                self.grant(if mutant!(M438) { at } else { 0 });
+                self.grant(if mutant!(FootprintChangeStrandsWaiters) { at } else { 0 });
             }
             None if self.locks.len() >= LOCKS_MAX => return,
             None => {

@@ -105,10 +105,10 @@ impl<T> Oracle<T> {
         }
         if self.last.is_none() {
             // An earlier leader may have issued any reserved timestamp.
-            let unsure = if mutant!(M198) { self.share } else { 0 };
+            let unsure = if mutant!(OracleReusesReservedRange) { self.share } else { 0 };
             self.last = Some(Timestamp(reserved.0.saturating_sub(unsure)));
             self.asked_for = reserved;
-            self.succession = if mutant!(M205) { Timestamp::ZERO } else { reserved };
+            self.succession = if mutant!(NewOracleWindowTooWide) { Timestamp::ZERO } else { reserved };
         }
         self.reserved = reserved;
     }
@@ -172,7 +172,7 @@ impl<T> Oracle<T> {
     /// [fences](super::Fence) that a new leader's predecessor may have accepted.
     #[must_use]
     pub fn needs_barrier(&self, may_lead: impl Fn(&T) -> bool) -> bool {
-        self.confirmed.iter().any(may_lead) && !mutant!(M358)
+        self.confirmed.iter().any(may_lead) && !mutant!(OracleSkipsBarrier)
     }
 
     /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
@@ -185,7 +185,7 @@ impl<T> Oracle<T> {
     /// upper bound of the returned window.
     #[must_use]
     pub fn answer_telling(&mut self, kind: impl Fn(&T) -> Requester) -> Option<(LeaderWindow, Vec<T>)> {
-        if mutant!(M197) {
+        if mutant!(OracleSkipsLeadershipCheck) {
             self.confirmed.append(&mut self.waiting);
         }
         let next = self.next()?;
@@ -193,7 +193,9 @@ impl<T> Oracle<T> {
             return None;
         }
         self.last = Some(next);
-        if self.confirmed.iter().any(|who| kind(who) == Requester::Leader) && !mutant!(M204) {
+        if self.confirmed.iter().any(|who| kind(who) == Requester::Leader)
+            && !mutant!(OracleHidesLeaderChange)
+        {
             self.succession = next;
         }
         let mut has_committer = false;

@@ -220,10 +220,10 @@ impl Outcome {
     pub fn is_final(&self) -> bool {
         match self {
             Self::Met(_) | Self::Unfinished => false,
-            Self::Locked => !mutant!(M192),
-            Self::Decided(_) => !mutant!(M193),
-            Self::Refused => !mutant!(M194),
-            Self::Inconclusive => !mutant!(M331),
+            Self::Locked => !mutant!(DuplicateLockReapplied),
+            Self::Decided(_) => !mutant!(DecisionNotRemembered),
+            Self::Refused => !mutant!(RefusalNotRemembered),
+            Self::Inconclusive => !mutant!(InconclusiveNotRemembered),
             Self::Done | Self::Written(_) | Self::Committed(_) | Self::Imported(..) => true,
         }
     }
@@ -279,12 +279,12 @@ pub fn apply<R: Rows>(
         Entry::Stage { holder, writes } => {
             // Atomicity: an abort between two chunks has removed the first, so the rest must not commit.
             if holder.primary == here && !is_undecided(rows, holder.attempt)? {
-                if !mutant!(M288) {
+                if !mutant!(StagedChunkRecreatesRecord) {
                     return Ok(Outcome::Refused);
                 }
                 rows.set_record(holder.attempt, Some(Record::Undecided))?;
             }
-            if mutant!(M333) {
+            if mutant!(StagedChunkSkipsChecks) {
                 return writes
                     .into_iter()
                     .try_for_each(|write| rows.lock(write, holder))
@@ -299,7 +299,7 @@ pub fn apply<R: Rows>(
                 Some(Record::Committed { .. }) | None => return Ok(Outcome::Refused),
             };
             // A delayed renewal must not undo the end of staging.
-            let is_staging = is_staging && (was_staging || mutant!(M290));
+            let is_staging = is_staging && (was_staging || mutant!(LateRenewalResumesStaging));
             rows.set_record(attempt, Some(Record::Renewed { count: count.saturating_add(1), is_staging }))?;
             Outcome::Done
         }
@@ -307,7 +307,8 @@ pub fn apply<R: Rows>(
             if !is_undecided(rows, attempt)? {
                 return Ok(Outcome::Decided(None));
             }
-            let is_resolved = (unlock(rows, attempt, Some(at))? || mutant!(M291)) && others.is_empty();
+            let is_resolved =
+                (unlock(rows, attempt, Some(at))? || mutant!(CommitDeletesRecordEarly)) && others.is_empty();
             rows.set_record(attempt, (!is_resolved).then_some(Record::Committed { at, others }))?;
             Outcome::Decided(Some(at))
         }
@@ -328,7 +329,7 @@ pub fn apply<R: Rows>(
         Entry::Forget(attempt) => {
             // Without the record, the primary's own intents would be taken for aborted.
             if let Some(Record::Committed { at, .. }) = rows.record(attempt)?
-                && !mutant!(M292)
+                && !mutant!(CleanupSkipsPrimaryIntents)
                 && !unlock(rows, attempt, Some(at))?
             {
                 return Ok(Outcome::Unfinished);
@@ -363,8 +364,8 @@ fn commit_at<R: Rows>(
     reads: &ReadKeys,
     writes: Vec<R::Write>,
 ) -> Result<Outcome, R::Error> {
-    let is_late = rows.clock()? >= at && !mutant!(M412);
-    if is_late || rows.validate(from, reads)? != Validity::Valid && !mutant!(M413) {
+    let is_late = rows.clock()? >= at && !mutant!(CommitAtPassedTimestamp);
+    if is_late || rows.validate(from, reads)? != Validity::Valid && !mutant!(OnePhaseSkipsOwnPartition) {
         return Ok(Outcome::Inconclusive);
     }
     refusal(rows, &writes, Outcome::Inconclusive)?.map_or_else(|| write_all(rows, at, writes), Ok)
@@ -381,7 +382,7 @@ fn refusal<R: Rows>(
             return Ok(Some(if_locked));
         }
         // No lost update: a version replaces all properties, also those that the transaction has not read.
-        if !rows.fits(write)? && !mutant!(M323) {
+        if !rows.fits(write)? && !mutant!(OnePhaseSkipsPredecessorCheck) {
             return Ok(Some(Outcome::Refused));
         }
     }
@@ -404,7 +405,7 @@ fn is_undecided<R: Rows>(rows: &mut R, attempt: Attempt) -> Result<bool, R::Erro
 fn lock<R: Rows>(rows: &mut R, holder: Holder, writes: Vec<R::Write>) -> Result<Outcome, R::Error> {
     for write in &writes {
         let other = rows.holder(write)?.filter(|other| other.attempt != holder.attempt);
-        if let Some(other) = other.filter(|_| !mutant!(M185)) {
+        if let Some(other) = other.filter(|_| !mutant!(LockIgnoresOtherHolder)) {
             return Ok(Outcome::Met(other));
         }
         if !rows.fits(write)? {
@@ -428,9 +429,9 @@ fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
 /// Resolves a page of intents. A commit also advances the clock, so that later writes are ordered after the transaction.
 fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<bool, R::Error> {
     let Some(at) = decision else { return rows.unlock(attempt, None) };
-    let number = if mutant!(M189) { rows.clock()? } else { at };
+    let number = if mutant!(IntentResolvedAtLocalClock) { rows.clock()? } else { at };
     let is_resolved = rows.unlock(attempt, Some(number))?;
-    if !mutant!(M190) {
+    if !mutant!(ResolveLeavesClockBehind) {
         raise(rows, at)?;
     }
     Ok(is_resolved)

@@ -62,7 +62,7 @@ impl ReadTracker {
     /// The leader's timestamp has arrived. [`ReadTracker::before_write`] now asks to log it, even if there is nothing to write.
     pub fn on_timestamp(&mut self, allocated: Timestamp) {
         self.has_timestamp = true;
-        if !mutant!(M181) {
+        if !mutant!(NewLeaderSkipsTimestamp) {
             self.floor = self.floor.max(allocated);
         }
     }
@@ -70,8 +70,8 @@ impl ReadTracker {
     /// Whether writes may be proposed. A partition that never had readers needs no timestamp for them.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
-        (self.has_timestamp || self.had_readers == Some(false) || mutant!(M181))
-            && (self.fence.is_none() || mutant!(M357))
+        (self.has_timestamp || self.had_readers == Some(false) || mutant!(NewLeaderSkipsTimestamp))
+            && (self.fence.is_none() || mutant!(FencedLeaderAcceptsWrites))
     }
 
     /// Accepts a reader's [`Fence`](super::Fence), before that reader is admitted. Returns false while the leader's own timestamp
@@ -79,7 +79,11 @@ impl ReadTracker {
     #[must_use]
     pub fn fence(&mut self, index: Index) -> bool {
         if self.first_logged.is_some() {
-            self.fence = if mutant!(M360) { self.fence.or(Some(index)) } else { self.fence.max(Some(index)) };
+            self.fence = if mutant!(LeaderKeepsOlderFence) {
+                self.fence.or(Some(index))
+            } else {
+                self.fence.max(Some(index))
+            };
         }
         self.first_logged.is_some()
     }
@@ -94,14 +98,15 @@ impl ReadTracker {
     #[must_use]
     pub fn takes_readers(&mut self, applied: Index) -> bool {
         self.is_wanted = true;
-        self.first_logged.is_some_and(|first_logged| first_logged <= applied || mutant!(M199))
+        self.first_logged
+            .is_some_and(|first_logged| first_logged <= applied || mutant!(ReadBeforeLeaderTimestamp))
     }
 
     /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed that it led
     /// throughout, or [is vouched for](Self::is_vouched_for).
     pub fn admit(&mut self, timestamp: Timestamp) {
         self.floor = self.floor.max(timestamp);
-        if mutant!(M206) {
+        if mutant!(LeaderConfirmedWithoutQuorum) {
             self.on_confirmed(timestamp);
         }
     }
@@ -126,7 +131,7 @@ impl ReadTracker {
     #[must_use]
     pub fn before_write(&self) -> Option<Timestamp> {
         let is_owed = self.has_timestamp && self.first_logged.is_none();
-        let is_behind = self.floor > self.logged && !mutant!(M180);
+        let is_behind = self.floor > self.logged && !mutant!(ReadTimestampNotLogged);
         (is_owed || is_behind).then_some(self.floor)
     }
 

@@ -34,7 +34,7 @@ impl AppendCounts {
 
     /// The node leads a partition in a new term: entries may have gone, or come from another leader.
     pub fn on_elected(&mut self) {
-        if !mutant!(M207) {
+        if !mutant!(SingleNodeIgnoresElection) {
             self.on_appended(WriteScope::All);
         }
     }
@@ -57,10 +57,12 @@ impl SingleNodeCommit {
     #[must_use]
     pub fn holds(&self, now: AppendCounts) -> bool {
         match self.reads {
-            _ if self.deletes_node && !mutant!(M211) => false,
-            _ if mutant!(M208) => true,
+            _ if self.deletes_node && !mutant!(SingleNodeAllowsDeletion) => false,
+            _ if mutant!(SingleNodeIgnoresAppends) => true,
             WriteScope::Nodes => now.nodes == self.since.nodes,
-            WriteScope::Edges | WriteScope::All if mutant!(M209) => now.nodes == self.since.nodes,
+            WriteScope::Edges | WriteScope::All if mutant!(SingleNodeIgnoresEdgeWrites) => {
+                now.nodes == self.since.nodes
+            }
             WriteScope::Edges | WriteScope::All => now == self.since,
         }
     }
@@ -79,6 +81,7 @@ impl SingleNodeCommit {
         primary: &ReadTracker,
         is_upgrading: bool,
     ) -> Option<Timestamp> {
-        (self.holds(now) && (!is_upgrading || mutant!(M470))).then(|| known.max(primary.floor()))
+        (self.holds(now) && (!is_upgrading || mutant!(SingleNodeIgnoresUpgrade)))
+            .then(|| known.max(primary.floor()))
     }
 }

@@ -1,12 +1,10 @@
-//! Bugs that real consensus systems shipped, to be brought back one at a time.
+//! Planted bugs, which show that the tests and the simulator can fail.
 //!
-//! Whoever tests this crate must know that the tests would notice. So each bug stands where it would
-//! really be made, behind `mutant!(B03)`; in a build with `--cfg kotoba_mutants` one of them can be
-//! [activated](activate), and a run of the tests or of the simulator must then fail. In any other
-//! build `mutant!(…)` is the literal `false`, and this module does not exist.
+//! Each bug stands where the mistake would be made, as in `mutant!(VoteNotPersisted)`. In a build with `--cfg kotoba_mutants`
+//! one of them can be [activated](activate), and a run must then fail. In any other build the macro is the literal `false`, and
+//! this module does not exist.
 //!
-//! The rows B are known from releases of widely used systems; the rows M are other members of the
-//! same families.
+//! A bug has a name for readers and a short id for command lines. Those with an id in B shipped in widely used systems.
 
 use core::{
     fmt,
@@ -105,52 +103,58 @@ impl fmt::Display for Mutant {
 }
 
 macro_rules! mutants {
-    ($($id:ident $layer:ident $breaks:ident $title:literal, $needs:literal;)*) => {
+    ($($id:ident $name:ident $layer:ident $breaks:ident $title:literal, $needs:literal;)*) => {
         /// A bug that can be brought back.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum Mutant {
-            $(#[doc = $title] $id,)*
+            $(#[doc = $title] $name,)*
         }
 
         impl Mutant {
             /// All of them.
-            pub const ALL: &'static [Self] = &[$(Self::$id),*];
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// Its name: `B03`.
+            /// Its short id, such as `B03`.
             #[must_use]
             pub const fn id(self) -> &'static str {
-                match self { $(Self::$id => stringify!($id),)* }
+                match self { $(Self::$name => stringify!($id),)* }
             }
 
-            /// The one of this name.
+            /// Its name in the source.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$name => stringify!($name),)* }
+            }
+
+            /// The bug with this id or name.
             #[must_use]
             pub fn by_id(id: &str) -> Option<Self> {
-                Self::ALL.iter().copied().find(|mutant| mutant.id() == id)
+                Self::ALL.iter().copied().find(|mutant| mutant.id() == id || mutant.name() == id)
             }
 
             /// What is done wrong, in a line.
             #[must_use]
             pub const fn title(self) -> &'static str {
-                match self { $(Self::$id => $title,)* }
+                match self { $(Self::$name => $title,)* }
             }
 
             /// What it breaks first.
             #[must_use]
             pub const fn breaks(self) -> Breaks {
-                match self { $(Self::$id => Breaks::$breaks,)* }
+                match self { $(Self::$name => Breaks::$breaks,)* }
             }
 
             /// What must happen for it to show.
             #[must_use]
             pub const fn needs(self) -> &'static str {
-                match self { $(Self::$id => $needs,)* }
+                match self { $(Self::$name => $needs,)* }
             }
 
             /// Where it is made.
             #[must_use]
             pub const fn layer(self) -> Layer {
-                match self { $(Self::$id => Layer::$layer,)* }
+                match self { $(Self::$name => Layer::$layer,)* }
             }
         }
     };
@@ -194,7 +198,8 @@ mod tests {
             assert!(names.insert(mutant.id()), "{mutant} is there twice");
             assert!(names.insert(mutant.title()), "{mutant} is like another");
             assert_eq!(Mutant::by_id(mutant.id()), Some(*mutant));
-            let site = std::format!("mutant!({mutant})");
+            assert_eq!(Mutant::by_id(mutant.name()), Some(*mutant));
+            let site = std::format!("mutant!({})", mutant.name());
             assert!(sources.contains(&site), "{mutant} is nowhere");
         }
         assert!(Mutant::ALL.len() < usize::from(u16::MAX));

@@ -71,7 +71,7 @@ impl<V> RequestWindow<V> {
     }
 
     fn raise_watermark(&mut self, to: u64) {
-        if !mutant!(M57) {
+        if !mutant!(ForgottenRequestRunsAgain) {
             self.watermark = self.watermark.max(to);
         }
     }

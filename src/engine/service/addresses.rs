@@ -50,7 +50,10 @@ impl AddressBook {
     /// Takes the addresses that the operator has changed since the last start.
     pub(crate) fn configure(&mut self, settings: &Settings, boot: u64) {
         for (&id, text) in &settings.addresses {
-            if id == settings.id || self.configured.get(&id) != Some(text) || mutant!(M436) {
+            if id == settings.id
+                || self.configured.get(&id) != Some(text)
+                || mutant!(LearnedAddressesForgotten)
+            {
                 // With the version of what it replaces, gossip does not bring that back.
                 let version =
                     if id == settings.id { boot } else { self.entries.get(&id).map_or(0, |old| old.version) };

@@ -95,7 +95,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         } else {
             append(&mut key, &(MEMBER, self.settings.id, self.incarnation));
             let oldest = self.requests.unacked.range((group, 0)..(group, serial)).next();
-            (serial, oldest.filter(|_| !mutant!(M435)).map_or(serial, |(_, oldest)| *oldest))
+            (serial, oldest.filter(|_| !mutant!(PendingCommandsAcked)).map_or(serial, |(_, oldest)| *oldest))
         };
         let mut body = Vec::with_capacity(key.len() + command.len() + 24);
         append(&mut body, &RequestId { client: &key, sequence, acked_below });
@@ -199,7 +199,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
                     return self.execute(ticket, term, operation, &body);
                 }
                 // Even after a refusal, a duplicate of the packet may take effect.
-                if !mutant!(M432) {
+                if !mutant!(ForwardTimeoutReportedRefused) {
                     pending.error = ServiceError::Unknown;
                 }
                 self.codec.push(leader, &Message::Request(call, group, term, operation), &body);
@@ -208,7 +208,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
     }
 
     pub(crate) fn on_verdict(&mut self, call: CallId, verdict: Verdict, body: &[u8]) {
-        let is_own = call.incarnation == self.incarnation || mutant!(M433);
+        let is_own = call.incarnation == self.incarnation || mutant!(StaleIncarnationReplyAccepted);
         let Some(pending) = self.requests.pending.get_mut(&call.serial).filter(|_| is_own) else { return };
         match verdict {
             Verdict::Done(_) if matches!(pending.request, Request::Write(Operation::Change(..), _)) => {

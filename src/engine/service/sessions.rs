@@ -156,14 +156,16 @@ impl SessionTable {
             }
             let Session { window, used_ms, .. } = Arc::make_mut(session);
             while window.pop_first().is_some() {}
-            (*window, *used_ms) =
-                (RequestWindow::new(if mutant!(M431) { 0 } else { window.watermark() }), None);
+            (*window, *used_ms) = (
+                RequestWindow::new(if mutant!(ExpiredSessionForgotten) { 0 } else { window.watermark() }),
+                None,
+            );
             self.expired.extend([oldest.remove_entry()]);
         }
     }
 
     pub(crate) fn snapshot(&self) -> TableSnapshot {
-        let sessions = self.sessions.iter().filter(|_| !mutant!(M430));
+        let sessions = self.sessions.iter().filter(|_| !mutant!(ServiceSnapshotOmitsSessions));
         TableSnapshot(self.clock, sessions.map(|(key, session)| (key.clone(), Arc::clone(session))).collect())
     }
 

@@ -100,7 +100,7 @@ impl Archiver {
 
     fn usable_full_backup(&self) -> Option<Segment> {
         let Checkpoint { last_full, chain_start, .. } = self.state().checkpoint;
-        last_full.filter(|full| full.end >= chain_start || mutant!(M467))
+        last_full.filter(|full| full.end >= chain_start || mutant!(NoFullBackupAfterGap))
     }
 
     /// Lists the objects that a restore to the present needs, and returns the first loss. A loss is a gap, so a full backup is due.
@@ -114,7 +114,7 @@ impl Archiver {
                 base.into_iter().for_each(|full| self.adopt(full));
                 Ok(None)
             }
-            Err(_) if mutant!(M475) => Ok(None),
+            Err(_) if mutant!(AuditIgnoresLostSegment) => Ok(None),
             Err(loss) => {
                 let chain_start = &mut self.state().checkpoint.chain_start;
                 *chain_start = catalog.newest().max(from).including().max(*chain_start);
@@ -165,7 +165,7 @@ impl Archiver {
             }
         }
         // Only the checkpoint has this range, and the new chain replaces it.
-        let idle = from.idle().filter(|_| !mutant!(M469));
+        let idle = from.idle().filter(|_| !mutant!(ArchiveGapDropsIdleRange));
         if let Some(idle) = idle {
             self.folder.write_head(idle, &Head { previous: from.last, ..Head::default() }).await?;
         }
@@ -214,7 +214,7 @@ impl Archiver {
         };
         let is_empty = writer.head.parts == 0 && writer.head.records.is_empty();
         if !is_empty || from.last.is_none() || self.state().metadata.as_ref() != Some(&writer.head.metadata) {
-            if mutant!(M464) {
+            if mutant!(ArchiverAdvancesOnFailure) {
                 self.state().checkpoint.through = tick.timestamp;
             }
             let kind = if ended.is_some() { Kind::Erasures } else { Kind::Changes };
@@ -274,7 +274,7 @@ impl<'a> SegmentWriter<'a> {
         let mut horizon = Timestamp::ZERO;
         let check = |page: &Page| {
             horizon = horizon.max(page.horizon);
-            if horizon > horizon_max && !mutant!(M465) {
+            if horizon > horizon_max && !mutant!(ArchiverSkipsCollectedChanges) {
                 return Err(ClusterError::new(
                     ErrorCode::Expired,
                     "history was collected before it was archived",

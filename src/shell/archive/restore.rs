@@ -57,7 +57,10 @@ impl Catalog {
         let is_planned =
             |segment: &Segment| plan.binary_search_by_key(segment, |(planned, _)| *planned).is_ok();
         let erasures = self.segments.iter().filter(|segment| {
-            segment.kind == Kind::Erasures && segment.end > base.end && !is_planned(segment) && !mutant!(M466)
+            segment.kind == Kind::Erasures
+                && segment.end > base.end
+                && !is_planned(segment)
+                && !mutant!(RestoreIgnoresLaterErasures)
         });
         let erasures = erasures.copied().chain(self.full_backup_ahead().filter(|full| *full != base));
         plan.extend(Vec::from_iter(erasures.map(|segment| (segment, Range::default()))));

@@ -18,7 +18,8 @@ pub(super) async fn admit(sim: &Sim, partition: usize, window: LeaderWindow) -> 
         if !leader.takes_readers() {
             return None;
         }
-        let is_vouched_for = leader.read_tracker.is_vouched_for(timestamp, window) || mutant!(M200);
+        let is_vouched_for =
+            leader.read_tracker.is_vouched_for(timestamp, window) || mutant!(DeposedLeaderAdmitsReaders);
         leader.read_tracker.admit(timestamp);
         is_vouched_for.then_some((leader.last, leader.term))
     });

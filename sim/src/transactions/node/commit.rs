@@ -145,7 +145,7 @@ impl Commit {
             let is_used =
                 |remote| remote == primary || reads.partitions().map(partition_of).any(|read| read == remote);
             let read_tracker = &world.partitions[primary].leader.read_tracker;
-            if world.remote.is_some_and(|remote| !mutant!(M212) || is_used(remote))
+            if world.remote.is_some_and(|remote| !mutant!(SingleNodeIgnoresRemoteLeader) || is_used(remote))
                 || !read_tracker.takes_writes()
             {
                 return None;
@@ -153,7 +153,11 @@ impl Commit {
             let is_upgrading = world.partitions.iter().any(|it| it.level() < upgrade::cluster_level(world));
             let timestamp =
                 rule.timestamp(world.append_counts, world.oracle.highest, read_tracker, is_upgrading)?;
-            for partition in reads.partitions().map(partition_of).filter(|_| !mutant!(M210)).chain([primary])
+            for partition in reads
+                .partitions()
+                .map(partition_of)
+                .filter(|_| !mutant!(SingleNodeAdmitsPrimaryOnly))
+                .chain([primary])
             {
                 world.partitions[partition].leader.read_tracker.admit(timestamp);
             }

@@ -29,7 +29,7 @@ pub(super) async fn record(sim: &Sim, holder: Holder) -> Option<Record> {
     faults::delay(sim).await;
     let primary = partition_of(holder.primary);
     let index = admission::read_index(sim, primary).await;
-    let index = if mutant!(M202) { index.saturating_sub(3) } else { index };
+    let index = if mutant!(StaleReplicaServesRecord) { index.saturating_sub(3) } else { index };
     let request = reader::request(ReadOp::Record(holder.attempt), Timestamp::ZERO);
     sim.with(|world| intact(replica_at(world, primary, index).read(&request, Quota::UNLIMITED)).record)
 }

@@ -159,7 +159,7 @@ impl Network<'_> {
         let mut page =
             page.ok_or_else(|| ClusterError::new(ErrorCode::Expired, "the snapshot is below the horizon"))?;
         // The changes seem to have been scanned before the intent was resolved.
-        if mutant!(M337)
+        if mutant!(ValidationUsesTwoViews)
             && options.replicas == Replicas::Leader
             && matches!(request.question, ReadOp::Conflicts(_))
         {

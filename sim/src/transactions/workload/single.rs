@@ -84,7 +84,7 @@ pub(super) async fn execute(client: &Client, subject: Cid, action: Action) {
     if let Some((node, generation)) = target
         && change == Some(Change::Created)
         && timestamp > known.stride_end()
-        && !mutant!(M203)
+        && !mutant!(EdgeTargetNotRechecked)
         && single_read::generation(sim, &client.session, node, timestamp).await > generation
     {
         sim.with(|world| {

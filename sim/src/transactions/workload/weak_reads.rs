@@ -90,7 +90,7 @@ async fn close_repeatedly(client: Client, node: Node) {
         sim.sleep(client.one_of(&[20, 100, 400])).await;
         let (began, window) = (sim.now(), timestamps::allocate(sim).await);
         let highest = sim.with(|world| world.partitions.iter().map(|partition| partition.clock()).max());
-        let timestamp = highest.filter(|_| mutant!(M369)).unwrap_or(window.through);
+        let timestamp = highest.filter(|_| mutant!(ClosingSkipsFreshTimestamp)).unwrap_or(window.through);
         node.borrow_mut().on_round(timestamp, began);
         let since = advanced.max(node.borrow().get());
         let (mut reader, mut changed) = (Snapshot::new(sim, &client.session, window, None), 0);

@@ -121,7 +121,7 @@ pub fn read_page(
         _ if sealed.is_some() && sealed != Some(Seal::of(view, group)?.epoch) => {
             return Ok(PageReply::Outdated);
         }
-        _ if sealed.is_some() && !holders()?.is_empty() && !mutant!(M450) => {
+        _ if sealed.is_some() && !holders()?.is_empty() && !mutant!(RepartitionDropsIntents) => {
             return holders().map(PageReply::Locked);
         }
         (Pass::Snapshot(below), _) if closed()? < below => return holders().map(PageReply::Locked),
@@ -176,7 +176,7 @@ impl Reader<'_> {
         if rows::table_of(key) == Some(rows::SESSION) {
             let row = SessionRow::decode(value)?;
             let own_pass = if row.last_used.0 < pin.index { Pass::Pinned } else { Pass::Sessions };
-            return (pass == own_pass && !mutant!(M445))
+            return (pass == own_pass && !mutant!(RepartitionDropsSessions))
                 .then(|| self.session(&key[KEY_PREFIX..], row))
                 .transpose();
         }

@@ -61,11 +61,11 @@ impl Applying<'_> {
     pub(crate) fn break_pins(&mut self) -> Result<(), StoreError> {
         let mut pins = self.pins()?;
         pins.values_mut().for_each(|pin| *pin = None);
-        if pins.is_empty() || mutant!(M449) { Ok(()) } else { self.save_pins(&pins) }
+        if pins.is_empty() || mutant!(ErasureDoesNotRestartCopy) { Ok(()) } else { self.save_pins(&pins) }
     }
 
     pub(crate) fn is_pinned(&mut self) -> Result<bool, StoreError> {
-        Ok(self.pins()?.values().any(Option::is_some) && !mutant!(M444))
+        Ok(self.pins()?.values().any(Option::is_some) && !mutant!(GcIgnoresCopyPin))
     }
 
     fn pins(&mut self) -> Result<Pins, StoreError> {

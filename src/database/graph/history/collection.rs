@@ -61,7 +61,8 @@ fn sweep_range(group: GroupId, sweep: &Sweep) -> Option<KeyRange> {
 impl Applying<'_> {
     pub(super) fn collect(&mut self, horizon: Timestamp) -> Result<Outcome, StoreError> {
         // An unresolved intent may still add a change row below the horizon, which the cursor must not pass.
-        let horizon = if mutant!(M376) { horizon } else { horizon.min(self.closed_timestamp()?) };
+        let horizon =
+            if mutant!(GcPassesUnresolvedIntent) { horizon } else { horizon.min(self.closed_timestamp()?) };
         let Some(activation) = self.activation.filter(|activation| horizon > activation.floor) else {
             return Ok(Outcome::Done);
         };

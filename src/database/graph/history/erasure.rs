@@ -17,7 +17,7 @@ use crate::{
 
 impl Applying<'_> {
     pub(super) fn erase(&mut self, places: &[RowKey], keeps_current: bool) -> Result<Outcome, StoreError> {
-        for place in places.iter().filter(|_| !mutant!(M378)) {
+        for place in places.iter().filter(|_| !mutant!(ErasureIgnoresLocks)) {
             // The intent may hold erased values, and would bring them back.
             if let Some(holder) = self.holder_of(&place.row(self.group))? {
                 return Ok(Outcome::Met(holder));

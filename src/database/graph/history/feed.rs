@@ -125,7 +125,9 @@ impl ChangeFeed {
             .flat_map(|partition| [false, true].map(|of_edges| StreamId { of_edges, partition }));
         let stream = |(stream, id): (usize, StreamId)| {
             let (since, after) = match from.last {
-                Some((last, ..)) if id < last || mutant!(M377) => (from.timestamp.including(), None),
+                Some((last, ..)) if id < last || mutant!(FeedResumesAtNextTimestamp) => {
+                    (from.timestamp.including(), None)
+                }
                 Some((last, index, identity)) if id == last => (
                     from.timestamp,
                     Some(changes::key(id.partition, from.timestamp, index, &identity).to_vec()),

@@ -73,13 +73,13 @@ impl Horizon {
 
     /// Whether the change rows from a timestamp on were neither collected nor erased.
     pub(crate) fn keeps_changes_since(&self, since: Timestamp) -> bool {
-        since >= self.oldest.max(self.unerased) || mutant!(M379)
+        since >= self.oldest.max(self.unerased) || mutant!(ValidationIgnoresGcHorizon)
     }
 }
 
 /// Refuses a read of a snapshot that has lost versions. The snapshot at zero is empty for ever.
 pub(crate) fn check_snapshot(oldest: Timestamp, snapshot: Timestamp) -> Result<(), StoreError> {
-    match snapshot < oldest && snapshot > Timestamp::ZERO && !mutant!(M375) {
+    match snapshot < oldest && snapshot > Timestamp::ZERO && !mutant!(ReadIgnoresGcHorizon) {
         true => Err(StoreError::Expired { wanted: snapshot.0, oldest: oldest.0 }),
         false => Ok(()),
     }

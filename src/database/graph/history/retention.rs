@@ -63,7 +63,7 @@ impl Retention {
     /// If it is not between the horizon and that timestamp.
     pub fn check(&self, snapshot: Timestamp, now: Timestamp) -> Result<(), Unreadable> {
         match snapshot {
-            _ if snapshot > now && !mutant!(M381) => Err(Unreadable::Future),
+            _ if snapshot > now && !mutant!(FutureTimestampReadable) => Err(Unreadable::Future),
             _ if snapshot < self.horizon => Err(Unreadable::Expired(self.horizon)),
             _ => Ok(()),
         }

@@ -41,7 +41,8 @@ impl ChangeQuery {
 impl Executor<'_> {
     pub(super) fn changes(&mut self, ChangeQuery { since, entities }: ChangeQuery) -> Result<(), StoreError> {
         let (view, request) = (self.view, self.look);
-        let is_complete = level::has_changes_since(view, self.group, since)? || mutant!(M338);
+        let is_complete =
+            level::has_changes_since(view, self.group, since)? || mutant!(ProjectionIgnoresActivation);
         if !is_complete {
             self.answer.resume = Some(ChangeQuery::EXPIRED.to_vec());
             return Ok(());

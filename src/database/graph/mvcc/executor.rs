@@ -28,7 +28,8 @@ pub(crate) fn read_with(
     hints: &Hints,
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
-    let is_unadmitted = look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(M364);
+    let is_unadmitted =
+        look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(WeakReadSkipsClosedCheck);
     if is_unadmitted && cut::closed_timestamp(view, group, None, None)? < look.timestamp {
         return Err(StoreError::NoState(group.0));
     }

@@ -136,10 +136,14 @@ impl Executor<'_> {
         let (view, request, earliest) = (self.view, self.look, self.earliest()?);
         // Collection may have gone on since the previous page, and is no loss up to where that ended.
         let reached = request.after.as_deref().and_then(changes::timestamp_of).unwrap_or_default().max(since);
-        if reached < earliest && !mutant!(M375) {
+        if reached < earliest && !mutant!(ReadIgnoresGcHorizon) {
             return Err(StoreError::Expired { wanted: reached.0, oldest: earliest.0 });
         }
-        let end = if mutant!(M380) { request.timestamp.including() } else { request.timestamp };
+        let end = if mutant!(FeedIncludesOpenTimestamp) {
+            request.timestamp.including()
+        } else {
+            request.timestamp
+        };
         let range = changes::range(self.group, since, end);
         let mut rows = ChangeScan::new(view, range, request.after.as_deref(), self.hints.changes.as_deref());
         while let Some((key, row)) = rows.next()? {

@@ -44,7 +44,7 @@ impl Executor<'_> {
     /// The transactions that had intents which affect the result when the reader was admitted.
     pub(super) fn met(&self) -> Result<Vec<Holder>, StoreError> {
         let mut met = Vec::new();
-        if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(M186) {
+        if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(ReadIgnoresIntents) {
             return Ok(met);
         }
         if let ReadOp::Changes(_) | ReadOp::History(_) = self.look.question {
@@ -58,7 +58,7 @@ impl Executor<'_> {
             let intent = Intent::parse(row)?;
             let holder = intent.holder;
             let counts = intent.since <= self.look.admitted.0
-                && (!mutant!(M262) || intent.since < self.look.admitted.0)
+                && (!mutant!(IntentAtAdmissionIgnored) || intent.since < self.look.admitted.0)
                 && !self.look.ignored.contains(&holder.attempt)
                 && !met.contains(&holder);
             if counts && self.concerns(&asked, &key[KEY_PREFIX..], &intent)? {
@@ -101,9 +101,9 @@ impl Executor<'_> {
             ReadOp::NodesLike(filters) => {
                 let becomes = intent.then.as_ref().unwrap_or(&intent.block);
                 is_node
-                    && (passes(becomes, filters)? && !mutant!(M201)
+                    && (passes(becomes, filters)? && !mutant!(ScanIgnoresEnteringIntent)
                         || match self.moment.node(Cid::from_digest(*identity))? {
-                            Some(was) => !mutant!(M261) && passes(&was.block, filters)?,
+                            Some(was) => !mutant!(ScanIgnoresLeavingIntent) && passes(&was.block, filters)?,
                             None => false,
                         })
             }

@@ -229,7 +229,7 @@ impl ReadResponse {
         // Which edge has a name is no part of the result.
         let found = if self.names == Names::default() { &self.found[..] } else { &[] };
         for Found { of, identity, version, deleted, .. } in found {
-            let version = if mutant!(M263) { identity } else { version };
+            let version = if mutant!(RangeValidationSkipsVersions) { identity } else { version };
             hasher.update(&of.to_le_bytes()).update(identity).update(version).update(&[u8::from(*deleted)]);
         }
         hasher.update(&(self.names.labels.len() as u64).to_le_bytes());

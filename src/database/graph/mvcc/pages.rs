@@ -40,7 +40,7 @@ impl Executor<'_> {
             return Ok(Source::Candidates([*node].into()));
         }
         let mut nodes = BTreeSet::new();
-        if rows::is_of_index(rarest) && !self.hints.sees_all && !mutant!(M354) {
+        if rows::is_of_index(rarest) && !self.hints.sees_all && !mutant!(SeekOmitsRetiredRows) {
             let retired = index::retired_since(rarest, self.look.timestamp);
             if !self.add_nodes(&retired, bound!(RETIRED_MAX, 2), &mut nodes)? {
                 return Ok(Source::Nodes);

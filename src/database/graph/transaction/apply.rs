@@ -41,7 +41,7 @@ impl Applying<'_> {
     }
 
     fn intent_row(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let is_absent = (self.intents.len() as u64 == *self.locked || mutant!(M419))
+        let is_absent = (self.intents.len() as u64 == *self.locked || mutant!(IntentCacheAssumedComplete))
             && !self.intents.contains(&xxh3_64(key));
         if is_absent { Ok(None) } else { self.overlay.get(key) }
     }
@@ -233,7 +233,8 @@ impl txn::Rows for Applying<'_> {
     fn is_as_read(&mut self, read: &Seen) -> Result<bool, StoreError> {
         let version = self.current(&read.place)?.map(|current| *current.version().digest());
         Ok(version == read.version
-            && (mutant!(M259) || self.holder_of(&read.place.row(self.group))?.is_none()))
+            && (mutant!(OnePhaseIgnoresReadIntents)
+                || self.holder_of(&read.place.row(self.group))?.is_none()))
     }
 
     fn validate(&mut self, since: Timestamp, reads: &ReadKeys) -> Result<Validity, StoreError> {
@@ -251,7 +252,7 @@ impl txn::Rows for Applying<'_> {
         let held = rows::key(self.group, HELD, &[&attempt_part(holder.attempt), &place.0]);
         let clock = self.clock.0.to_le_bytes();
         let clock: &[u8] = if self.activation.is_some() { &clock } else { &[] };
-        if !mutant!(M294) {
+        if !mutant!(ResolveCursorSkipsLateChunk) {
             self.resolved.remove(&holder.attempt);
         }
         let stamp = self.write_stamp(&block, true);

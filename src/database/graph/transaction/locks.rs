@@ -148,7 +148,8 @@ pub(crate) fn holders_of(
     let Some(mut holders) = lock_holders(view, group, concern, first)? else { return Ok(None) };
     // The primary knows the decision itself. Its intents outlast the commit only if they fill several pages.
     for holder in Vec::from_iter(holders.iter().copied().filter(|holder| holder.primary == group.local())) {
-        if !matches!(record_of(view, group, holder.attempt)?, Some(Record::Committed { .. })) || mutant!(M293)
+        if !matches!(record_of(view, group, holder.attempt)?, Some(Record::Committed { .. }))
+            || mutant!(ReadIgnoresCommittedIntents)
         {
             holders.remove(&holder);
         }

@@ -225,7 +225,7 @@ pub(super) fn first_unseen(
     view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |key, row| {
         let index = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
         match (parse_clock(row), index) {
-            (Ok(clock), _) if clock < number || mutant!(M260) && clock == number => {
+            (Ok(clock), _) if clock < number || mutant!(ReadSeesEqualTimestamp) && clock == number => {
                 return std::ops::ControlFlow::Break(());
             }
             (Ok(_), Some(index)) => first = index,

@@ -159,7 +159,7 @@ impl MembershipFilters {
     pub(super) fn note(&mut self, key: &[u8]) {
         let table_at = match rows::table_of(key) {
             Some(IN | VALUED) => KEY_PREFIX - 1,
-            Some(RETIRED) if !mutant!(M356) => KEY_PREFIX,
+            Some(RETIRED) if !mutant!(FilterMissesShortLivedValue) => KEY_PREFIX,
             _ => return,
         };
         let rest = |own: &MembershipFilter| key[table_at..].strip_prefix(&own.prefix[KEY_PREFIX - 1..]);
@@ -180,7 +180,7 @@ impl MembershipFilters {
                     nodes
                         .entry(print)
                         .or_insert(Some(node))
-                        .take_if(|known| *known != node && !mutant!(M266));
+                        .take_if(|known| *known != node && !mutant!(ValueMapKeepsFirstNode));
                 }
             }
             nodes => *nodes = None,
@@ -224,7 +224,7 @@ impl PendingScan {
             let prefix_bytes = self.prefix.len() + usize::from(table == Some(RETIRED));
             let unread =
                 read_some(view, &range, bound!(ROWS_AT_ONCE), |key, _| rows.push(row(key, prefix_bytes)))?;
-            if unread.is_some() || table != Some(VALUED) || mutant!(M355) {
+            if unread.is_some() || table != Some(VALUED) || mutant!(FilterOmitsRetiredRows) {
                 break unread;
             }
             range = KeyRange::prefix(&index::retired(&self.prefix));

@@ -119,7 +119,7 @@ impl<S: GraphStore> CachingStore<S> {
     /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
     pub fn finds_nothing(&self, group: GroupId, question: &ReadOp, timestamp: Timestamp) -> bool {
         let lacks = |watch: &Watch| {
-            (watch.locked.is_empty() || mutant!(M265))
+            (watch.locked.is_empty() || mutant!(PruningIgnoresIntents))
                 && match question {
                     ReadOp::Conflicts(query) | ReadOp::Candidates(query) => watch.newest < query.since,
                     ReadOp::Changes(ChangeQuery { since, .. })
@@ -229,10 +229,9 @@ impl<S: GraphStore> CachingStore<S> {
         if post.watch.is_none() {
             post.begin(&self.store.group_view(group), group)?;
         }
-        Ok(post
-            .watch
-            .as_ref()
-            .is_some_and(|watch| (watch.locked.is_empty() || mutant!(M339)) && watch.newest < since))
+        Ok(post.watch.as_ref().is_some_and(|watch| {
+            (watch.locked.is_empty() || mutant!(UnchangedDespiteIntents)) && watch.newest < since
+        }))
     }
 
     /// A timestamp at which the replica is [closed](txn::closed_timestamp): `wanted` or above, or else the highest.
@@ -465,8 +464,11 @@ impl Watch {
                     // A change row may have come and gone within the batch.
                     let horizon = Horizon::parse(row).ok()?;
                     self.retained = horizon.oldest;
-                    self.newest =
-                        self.newest.max(if mutant!(M382) { Timestamp::ZERO } else { horizon.last_removed() });
+                    self.newest = self.newest.max(if mutant!(CollectedChangeUnnoticed) {
+                        Timestamp::ZERO
+                    } else {
+                        horizon.last_removed()
+                    });
                 }
                 (INTENT, _) => {}
                 (HELD, Some(_)) => {

@@ -32,7 +32,8 @@ impl RecentChanges {
         }
         if self.keys.len() > bound!(KEYS_MAX)
             && let Some(oldest) = self.keys.pop_front()
-            && let Some(timestamp) = changes::timestamp_of(&oldest).filter(|_| !mutant!(M341))
+            && let Some(timestamp) =
+                changes::timestamp_of(&oldest).filter(|_| !mutant!(ChangeCacheIgnoresEviction))
         {
             self.floor = self.floor.max(timestamp);
         }

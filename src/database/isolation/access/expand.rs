@@ -224,7 +224,7 @@ impl Transaction {
                         });
                     }
                 }
-                if !mutant!(M286) || answer.resume.is_none() || part.after.is_none() {
+                if !mutant!(ExpandNeverAdvances) || answer.resume.is_none() || part.after.is_none() {
                     part.after = answer.resume;
                 }
             }
@@ -258,7 +258,8 @@ impl Transaction {
             let target = if is_incoming { entered[from].as_ref()? } else { &far };
             let is_second =
                 is_incoming && expansion.direction == Direction::Both && far.node.id == target.node.id;
-            if target.generation != target_generation && !mutant!(M250) || is_second {
+            if target.generation != target_generation && !mutant!(ExpandIgnoresTargetGeneration) || is_second
+            {
                 return None;
             }
             Some(Hop {

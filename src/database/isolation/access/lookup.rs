@@ -183,7 +183,9 @@ impl Transaction {
             let mut stored = self.seek_everywhere(&open, &mut memory).await?.into_iter();
             for (found, filter) in local.into_iter().zip(filters) {
                 let mut found = found.or_else(|| stored.next()).unwrap_or_default();
-                found.retain(|node| !self.write_set.nodes.contains_key(&node.id.0) || mutant!(M252));
+                found.retain(|node| {
+                    !self.write_set.nodes.contains_key(&node.id.0) || mutant!(SeekReturnsOverwrittenNodes)
+                });
                 found.extend(self.write_set.nodes_like(filter));
                 memory.add(size_of_val(&found[..])).map_err(cluster_error)?;
                 all.push(found);

@@ -47,7 +47,9 @@ impl Transaction {
             let live: HashSet<_> = live.into_iter().map(|edge| edge.identity).collect();
             for (request, response) in requests.iter().zip(&responses) {
                 let mut own = response.names.clone();
-                if response.found.iter().any(|edge| !live.contains(&edge.identity)) && !mutant!(M391) {
+                if response.found.iter().any(|edge| !live.contains(&edge.identity))
+                    && !mutant!(DanglingEdgeKeepsNames)
+                {
                     own = self.of_live_edges(request.partition, own).await?;
                 }
                 names.labels.append(&mut own.labels);

@@ -73,7 +73,11 @@ impl Transaction {
         for [NodeId(source), NodeId(target)] in pairs {
             if !self.write_set.has_created(source) && !self.write_set.has_created(target) {
                 self.record_nodes([*source, *target]);
-                let partition = self.environment.partition_of(if mutant!(M402) { target } else { source });
+                let partition = self.environment.partition_of(if mutant!(HopRecordedInWrongPartition) {
+                    target
+                } else {
+                    source
+                });
                 self.reads
                     .add_keys(|keys| keys.add_edges_between(partition.group(), [source, target], kinds));
             }

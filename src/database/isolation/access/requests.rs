@@ -27,8 +27,9 @@ impl Transaction {
     ) -> Result<Vec<ReadResponse>, ClusterError> {
         let responses = self.ask_unrecorded(&requests, blocks).await?;
         if !self.is_read_only() {
-            let recorded =
-                |(_, response): &(PartitionRead, &ReadResponse)| !mutant!(M245) || !response.found.is_empty();
+            let recorded = |(_, response): &(PartitionRead, &ReadResponse)| {
+                !mutant!(EmptyReadNotRecorded) || !response.found.is_empty()
+            };
             self.reads.add(requests.into_iter().zip(&responses).filter(recorded).collect());
         }
         Ok(responses)

@@ -168,7 +168,7 @@ impl Transaction {
         if is_miss && resume.is_none() && self.may_write() {
             self.cache.add_miss(values::filter(filter));
         }
-        if resume.is_none() || mutant!(M251) {
+        if resume.is_none() || mutant!(OwnWritesOnEveryPage) {
             items.extend(self.write_set.nodes_like(filter));
         }
         Ok(Page { items, resume })

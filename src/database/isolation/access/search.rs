@@ -36,7 +36,7 @@ impl Transaction {
     pub(crate) async fn view_of(&self, index: &SearchIndex) -> Option<SearchView> {
         let mut view =
             self.environment.index_view(index, self.can_use_projection().then(|| self.snapshot())).await?;
-        if !mutant!(M373) {
+        if !mutant!(SearchMissesOwnWrites) {
             view.changed.extend(self.written_keys(index));
         }
         view.changed.sort_unstable();

@@ -70,7 +70,7 @@ impl Transaction {
             .await?;
         for ((place, hint), node) in hints.into_iter().zip(nodes) {
             let node = node.map(|live| live.node).filter(|node| values::passes(node, &filters[place]));
-            if node.is_some() || mutant!(M410) {
+            if node.is_some() || mutant!(UniqueHintNotConfirmed) {
                 self.record_key_holder(&hint, &filters[place]);
                 found[place] = Some(Vec::from_iter(node));
             }
@@ -82,7 +82,9 @@ impl Transaction {
     ///
     /// Partitions refuse a commit with an older version before any of them takes a duplicate, and that lands above the snapshot.
     pub(crate) fn widen_unique_reads(&mut self, version: Option<u64>) {
-        if self.snapshot().constraints().map(|constraints| constraints.version) == version || mutant!(M411) {
+        if self.snapshot().constraints().map(|constraints| constraints.version) == version
+            || mutant!(UniqueReadNotWidened)
+        {
             return;
         }
         for label in self.reads.take_unique_labels() {

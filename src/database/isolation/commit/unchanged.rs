@@ -44,7 +44,7 @@ impl Transaction {
             }
         }
         // The write set does not know which properties were assigned or removed, and each must still be as it was.
-        if !unchanged.is_empty() && !mutant!(M406) {
+        if !unchanged.is_empty() && !mutant!(SkippedWriteNotRecorded) {
             self.supervisor.reads_all_properties();
         }
         unchanged.iter().for_each(|identity| self.write_set.discard(identity));
@@ -62,7 +62,7 @@ fn updates<T>(changes: &BTreeMap<Identity, Changed<T>>) -> Vec<Arc<T>> {
 
 /// Stricter than equality: `1.0` changes `1`, and `-0.0` changes `0.0`.
 fn is_identical(before: &Map, now: &Map) -> bool {
-    if mutant!(M407) {
+    if mutant!(EqualValueWriteSkipped) {
         return kotoba_query::is_equal(&Value::Map(before.clone().into()), &Value::Map(now.clone().into()))
             == Some(true);
     }

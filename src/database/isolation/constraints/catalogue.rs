@@ -153,7 +153,8 @@ impl Catalogue {
 
     /// What transactions have to know.
     pub fn in_force(&self) -> Constraints {
-        let unique_keys = self.rules.iter().filter(|rule| rule.is_unique_key() || mutant!(M423));
+        let unique_keys =
+            self.rules.iter().filter(|rule| rule.is_unique_key() || mutant!(SeekTrustsUnvalidatedKey));
         Constraints {
             version: self.version,
             enforced: self.constraints().map(|rule| (rule.kind(), rule.index())).collect(),

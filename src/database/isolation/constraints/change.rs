@@ -63,11 +63,11 @@ pub async fn resume(cluster: &impl SchemaEnvironment, catalogue: &Catalogue) -> 
 
 /// Makes a constraint of the catalogue ready, or removes it. An inherited one stays enforced although it is violated.
 pub async fn validate(cluster: &impl SchemaEnvironment, rule: &Rule) -> Result<(), ClusterError> {
-    if !mutant!(M420) {
+    if !mutant!(ConstraintScanBeforePublish) {
         publish(cluster).await?;
     }
     let violation = cluster.first_violation(rule).await?;
-    if mutant!(M420) {
+    if mutant!(ConstraintScanBeforePublish) {
         publish(cluster).await?;
     }
     if let Some(violation) = violation.as_ref().filter(|_| rule.is_inherited()) {
@@ -98,10 +98,10 @@ pub async fn publish(cluster: &impl SchemaEnvironment) -> Result<(), ClusterErro
     if catalogue.retiring.is_empty() {
         return define_everywhere(cluster, &catalogue).await;
     }
-    if !mutant!(M421) {
+    if !mutant!(UniqueRetiredBeforeLogged) {
         define_everywhere(cluster, &catalogue).await?;
     }
-    if !mutant!(M422) {
+    if !mutant!(UniqueRetiredBeforeAdmission) {
         cluster.admit_everywhere().await?;
     }
     define_everywhere(cluster, &cluster.change_catalogue(|now| now.retire(&catalogue.retiring)).await?).await
@@ -119,7 +119,7 @@ async fn define_everywhere(
     for retries in 0.. {
         let mut outcomes = cluster.define(&partitions, &entry).await?.into_iter();
         partitions.retain(|_| matches!(outcomes.next(), Some(Outcome::Met(_))));
-        if partitions.is_empty() || mutant!(M269) {
+        if partitions.is_empty() || mutant!(ConstraintIgnoresOldIntents) {
             break;
         }
         cluster.pause(retries).await?;

@@ -114,7 +114,7 @@ impl Transaction {
         nodes.retain(|node| {
             let before = stored.next_if(|(id, _)| **id == node.id.0).and_then(|(_, before)| before);
             let before = before.as_ref().and_then(|before| constraint.values_of(&before.node));
-            before.is_none() || before != constraint.values_of(node) && !mutant!(M267)
+            before.is_none() || before != constraint.values_of(node) && !mutant!(UniqueCheckSkipsUpdates)
         });
         Ok(())
     }

@@ -103,7 +103,7 @@ impl Fork {
             Some(Changed { now: Some(edge), first, .. }) => {
                 self.editor.put_relationship_with_id(edge, first.as_deref().and_then(numeric_id::in_block));
             }
-            Some(Changed { place, .. }) if !mutant!(M394) => {
+            Some(Changed { place, .. }) if !mutant!(ForkKeepsDeletedEdge) => {
                 let EdgePlace { source, target, kind } = place.clone()?;
                 let (id, start, end) = (RelationshipId(*identity), NodeId(source), NodeId(target));
                 self.editor.remove_relationship(&Relationship {

@@ -60,7 +60,11 @@ impl ProjectionSnapshot {
 
     /// The generation of a node that the projection has.
     pub(crate) fn generation(&self, node: &Identity) -> u64 {
-        self.generations.get(node).copied().filter(|_| !mutant!(M396)).unwrap_or(Generation::FIRST.0)
+        self.generations
+            .get(node)
+            .copied()
+            .filter(|_| !mutant!(NewEdgeUsesFirstGeneration))
+            .unwrap_or(Generation::FIRST.0)
     }
 }
 
@@ -77,6 +81,6 @@ impl RoundAdmission {
     /// Whether the round's snapshot stays the latest while its fence stands. A partition that has changed may have a write above the
     /// round's timestamp, from before it accepted the fence.
     pub fn is_fenced_snapshot(&self) -> bool {
-        self.is_fenced && (self.changed.is_empty() || mutant!(M361))
+        self.is_fenced && (self.changed.is_empty() || mutant!(FenceIgnoresChangedPartition))
     }
 }

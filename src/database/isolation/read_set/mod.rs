@@ -187,7 +187,7 @@ impl Reads {
     pub fn within(&self, partition: PartitionId, properties: &PropertySet) -> Option<LocalReads<Seen>> {
         match &self.repeated {
             Some(repeated) => repeated.versions_within(partition).map(LocalReads::Versions),
-            None => match self.residual().filter(|_| !mutant!(M405)) {
+            None => match self.residual().filter(|_| !mutant!(OnePhaseOmitsResidualKeys)) {
                 None => self.keys.within(partition.group(), properties).map(LocalReads::Keys),
                 Some(residual) => {
                     self.keys.within(partition.group(), properties)?;
@@ -210,12 +210,12 @@ impl Reads {
         let (partition, writes) =
             writes.first_key_value().filter(|_| writes.len() == 1 && self.residual.is_some())?;
         let is_one_chunk = writes.iter().map(Write::size).sum::<usize>() <= staging().chunk_bytes;
-        if !is_one_chunk || writes.iter().any(Write::deletes_node) && !mutant!(M415) {
+        if !is_one_chunk || writes.iter().any(Write::deletes_node) && !mutant!(TimestampedCommitDeletesNode) {
             return None;
         }
         let mut keys = ReadKeys { predicates: Predicates::default(), properties: properties.clone() };
         self.all_keys()
-            .take(if mutant!(M416) { 1 } else { 2 })
+            .take(if mutant!(TimestampedCommitOmitsResidual) { 1 } else { 2 })
             .for_each(|set| set.add_keys_of(*partition, &mut keys));
         (keys.predicates.len() <= PARTIAL_PREDICATES_MAX).then_some(LocalReads::PartialKeys(keys))
     }

@@ -157,7 +157,9 @@ impl fmt::Display for DatabaseRefusal {
 pub fn check_name(name: &str) -> Result<(), DatabaseRefusal> {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_valid = (3..=63).contains(&name.len())
-        && name.chars().all(|c| is_alphanumeric(c) || c == '.' || c == '-' || mutant!(M456))
+        && name
+            .chars()
+            .all(|c| is_alphanumeric(c) || c == '.' || c == '-' || mutant!(DatabaseNameAllowsPath))
         && name.starts_with(is_alphanumeric)
         && name.ends_with(is_alphanumeric)
         && !name.starts_with(SYSTEM_NAME);

@@ -77,13 +77,13 @@ impl Directory {
             .find(|(_, until)| !(1..RETIRED_SECONDS_MAX).contains(&until.saturating_sub(now.unix)));
         let purge = JobStep::Propose(DatabaseCommand::Purge(id, epoch));
         Some(match status {
-            Stopping if mutant!(M439) => JobStep::Propose(DatabaseCommand::Finish(id, epoch)),
+            Stopping if mutant!(DropSkipsSeal) => JobStep::Propose(DatabaseCommand::Finish(id, epoch)),
             Starting | Stopping => JobStep::Seal(layout, epoch),
             // Only the coordinator that paused the database knows how little is left to copy.
             Switching => JobStep::Propose(DatabaseCommand::Resume(id, epoch)),
             _ if let Some((layout, _)) = expired => JobStep::Propose(DatabaseCommand::Delete(*layout)),
-            Dropped if kept_until == Some(0) || mutant!(M454) => purge,
-            Dropped if mutant!(M472) => return (kept_until? <= now.unix).then_some(purge),
+            Dropped if kept_until == Some(0) || mutant!(DropPurgesImmediately) => purge,
+            Dropped if mutant!(PurgeTrustsWallClock) => return (kept_until? <= now.unix).then_some(purge),
             Dropped => match (lineage.expires, now.uptime?) {
                 (Some(expires), uptime) => return (expires <= uptime).then_some(purge),
                 (None, _) => JobStep::Schedule(epoch),
@@ -161,7 +161,7 @@ impl Directory {
                 copy(target).and(is_at(&self.owner(*target), epoch, &[Online]))
             }
             DatabaseCommand::Resume(id, epoch) => is_at(id, epoch, &[Switching]),
-            DatabaseCommand::Switch { target, .. } if mutant!(M446) => copy(target).map(drop),
+            DatabaseCommand::Switch { target, .. } if mutant!(SwitchAfterUnseal) => copy(target).map(drop),
             DatabaseCommand::Switch { target, epoch, inheritance, .. } => {
                 let status = if inheritance.is_some() { Loading } else { Switching };
                 copy(target).and(is_at(&self.owner(*target), epoch, &[status]))
@@ -356,7 +356,7 @@ impl Directory {
         options: DatabaseOptions,
     ) -> Option<DatabaseId> {
         self.last_id.0 -= u32::from(
-            mutant!(M453)
+            mutant!(PurgedDatabaseIdReused)
                 && self.last_id.0 > 0
                 && self.is_deleted(self.last_id)
                 && self.is_purged(DatabaseId(self.last_id.0)),

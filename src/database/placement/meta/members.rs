@@ -90,7 +90,7 @@ impl MetaState {
         check_address(&address)?;
         let duty = self.members[&old].duty;
         let new = self.admit(node, address, incarnation, duty, Kind::of(old))?;
-        if !mutant!(M178) {
+        if !mutant!(ReplacedPeerStaysMember) {
             self.members.get_mut(&old).expect("it was found above").status = MemberStatus::Replaced;
         }
         self.replace_replicas(old, new);
@@ -135,7 +135,7 @@ impl MetaState {
         for group in &mut self.map.groups {
             let place = ReplicaPlace { replica: ReplicaId(self.next_replica), peer: new };
             let minted = group.replace(|place| place.peer == old, place);
-            self.next_replica += u64::from(minted && !mutant!(M176));
+            self.next_replica += u64::from(minted && !mutant!(ReplicaIdReused));
         }
         self.map.epoch += 1;
     }

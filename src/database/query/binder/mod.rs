@@ -152,7 +152,7 @@ fn bind_body(statement: &Statement, procedures: &Procedures) -> Result<BoundStat
             let writes = binder.plan.iter().any(Operator::writes);
             let erases = operators(&binder.plan).any(Operator::erases);
             let has_writes = || operators(&binder.plan).any(|operator| operator.effect() == Effect::Write);
-            let erases = erases && !(mutant!(M386) && has_writes());
+            let erases = erases && !(mutant!(WritingStatementMayErase) && has_writes());
             // The statement of an erasure runs twice.
             let has_effect = |operator: &Operator| matches!(operator, Operator::Procedure { procedure, .. } if procedure.is_eager());
             if erases && (has_writes() || operators(&binder.plan).any(has_effect)) {

@@ -103,7 +103,8 @@ pub(super) async fn materialize(
     session: &mut DynContext<'_>,
 ) -> Result<CachedGraph, Error> {
     let is_usable = |cached: &CachedGraph| {
-        (cached.erasure == erasure || mutant!(M463)) && cached.steps <= definition.steps.len()
+        (cached.erasure == erasure || mutant!(CachedGraphOutlivesErasure))
+            && cached.steps <= definition.steps.len()
     };
     let cached = session.host()?.cached_graph(definition.id).filter(is_usable);
     if let Some(cached) = cached.as_ref().filter(|cached| cached.steps == definition.steps.len()) {

@@ -106,7 +106,8 @@ impl Selection {
                 // Null sorts last: a descending scan without bounds depends on no entity lacking the property.
                 Some(Condition::Range { property, bounds, last }) => {
                     let is_unread = |(last, unread): &(Value, Ordering)| {
-                        order(value(property), last) == if mutant!(M397) { unread.reverse() } else { *unread }
+                        order(value(property), last)
+                            == if mutant!(OrderedScanRecordsWrongSide) { unread.reverse() } else { *unread }
                     };
                     bounds.contains(value(property)) && !last.as_ref().is_some_and(is_unread)
                 }

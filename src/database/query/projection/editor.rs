@@ -148,7 +148,10 @@ impl ProjectionEditor {
     fn relabel(&mut self, id: DenseId, tag_set: u32) {
         let degree = |list| (list, self.projection.lists(list).of(id).len() as i64);
         let degrees = Vec::from_iter(
-            self.projection.lists_of(id, 0).map(degree).filter(|(_, degree)| *degree > 0 && !mutant!(M345)),
+            self.projection
+                .lists_of(id, 0)
+                .map(degree)
+                .filter(|(_, degree)| *degree > 0 && !mutant!(RelabelKeepsStaleCounts)),
         );
         degrees.iter().for_each(|(list, degree)| self.count_labels(*list, id, -degree));
         self.nodes.set_tags(id, tag_set);
@@ -256,7 +259,9 @@ impl ProjectionEditor {
             let (old, new) = (old.iter().find(|(own, _)| *own == place), entry(self, place));
             let is_same = old.zip(new.as_ref()).is_some_and(|((_, old), new)| old.compare(new).is_eq());
             if !is_same && (old.is_some() || new.is_some()) {
-                let old = old.map(|(_, entry)| entry).filter(|_| new.is_none() || !mutant!(M346));
+                let old = old
+                    .map(|(_, entry)| entry)
+                    .filter(|_| new.is_none() || !mutant!(SortedIndexKeepsOldValue));
                 Arc::make_mut(&mut self.projection.indexes)[place].replace(old, new, self.size);
             }
         }

@@ -185,7 +185,7 @@ impl TableEditor {
             page.live.iter().any(has_tag)
         });
         let members = self.members(tag);
-        if !has_others || mutant!(M342) {
+        if !has_others || mutant!(LabelListDropsSharedPage) {
             let rank = members.pages.partition_point(|other| *other < page);
             if members.pages.get(rank) == Some(&page) {
                 members.pages.remove(rank);
@@ -203,7 +203,7 @@ impl TableEditor {
         };
         let gone: Vec<PropertyId> =
             page.columns.iter().filter(is_gone).map(|(property, _)| *property).collect();
-        for property in gone.into_iter().filter(|_| !mutant!(M343)) {
+        for property in gone.into_iter().filter(|_| !mutant!(RemovedPropertyKept)) {
             self.set_cell(id, property, Cell::Value(Value::Null));
         }
         for (name, value) in properties {
@@ -249,7 +249,8 @@ impl TableEditor {
             column.stored = column.stored + after.0 - before.0;
             column.value_bytes = column.value_bytes + after.1 - before.1;
             self.table.column_bytes = self.table.column_bytes + after.1 - before.1;
-            self.invalidates_plans |= had_stored != (column.stored > 0) && !mutant!(M344);
+            self.invalidates_plans |=
+                had_stored != (column.stored > 0) && !mutant!(PlanSeeksIncompleteColumn);
         }
     }
 

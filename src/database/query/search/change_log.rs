@@ -109,13 +109,13 @@ impl<Timestamp: Copy + Ord> ChangeLog<Timestamp> {
     /// `None`: the log does not cover both.
     pub fn differences(&self, index: Timestamp, reader: Timestamp) -> Option<Vec<EntityKey>> {
         let (first, last) = (index.min(reader), index.max(reader));
-        if !self.reaches(first) && !mutant!(M372) || last > self.through {
+        if !self.reaches(first) && !mutant!(IndexServesTooOldReader) || last > self.through {
             return None;
         }
         let later = self.rounds.range(self.rounds.partition_point(|round| round.through <= first)..);
         let mut keys = Vec::new();
         for Round { since, through, changes } in later.take_while(|round| round.since < last) {
-            keys.extend(changes.reindexed.iter().filter(|_| !mutant!(M370)));
+            keys.extend(changes.reindexed.iter().filter(|_| !mutant!(SearchTrustsNewerIndex)));
             if *since < reader && reader < *through {
                 keys.extend(&changes.others);
             }

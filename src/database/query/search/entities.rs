@@ -26,7 +26,7 @@ pub(super) async fn view(
 
 /// Records that a search depends on the covered entities which meet a condition, or on all.
 pub(super) fn record(index: &SearchIndex, condition: Option<&Condition>, session: &mut DynContext<'_>) {
-    let Some(graph) = session.graph.precise().filter(|_| !mutant!(M371)) else { return };
+    let Some(graph) = session.graph.precise().filter(|_| !mutant!(IndexSearchNotRecorded)) else { return };
     for selection in Selection::of_any(index.entity, &index.labels, &[], condition) {
         graph.record_precise(PreciseRead::Selection(selection));
     }

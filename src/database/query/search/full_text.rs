@@ -126,8 +126,9 @@ impl TextCursor {
             cursor.rank(depth, &session.run.meter)?;
         }
         // BM25 uses the whole corpus, so the scores and the order of several matches depend on every indexed entity.
-        let is_unranked =
-            (!yields_score || mutant!(M400)) && cursor.depth.is_none() && cursor.ranked.len() <= 1;
+        let is_unranked = (!yields_score || mutant!(TextScoreIgnoresCorpus))
+            && cursor.depth.is_none()
+            && cursor.ranked.len() <= 1;
         let condition = is_unranked.then(|| Condition::Text {
             properties: index.properties.clone(),
             analyzer,

@@ -131,7 +131,7 @@ pub(crate) async fn nearest(
     let worst = ranking
         .best
         .last_key_value()
-        .filter(|_| (ranking.best.len() == count || mutant!(M399)) && !is_approximate);
+        .filter(|_| (ranking.best.len() == count || mutant!(ShortVectorSearchTooNarrow)) && !is_approximate);
     let property = Arc::clone(&ranking.index.properties[0]);
     let condition = worst.map(|(worst, _)| Condition::Near {
         property,

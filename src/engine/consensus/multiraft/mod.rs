@@ -159,7 +159,7 @@ impl Node {
             self.pulses.add(&entry.replica, &routes, entry.resting);
             self.pulses.remove(&entry.replica, &entry.routes, entry.resting);
             let before = core::mem::replace(&mut entry.routes, routes);
-            if entry.replica.is_at_rest() && !mutant!(M161) {
+            if entry.replica.is_at_rest() && !mutant!(HibernationMissesUnroutedNode) {
                 let left = before.as_slice().iter().filter(|pair| !entry.routes.as_slice().contains(pair));
                 self.unwatched.extend(left.map(|&(replica, _)| (group, replica)));
             }
@@ -241,7 +241,7 @@ impl Node {
                 }
                 let first = messages.first().map(|message| message.group);
                 for GroupMessage { group, mut message } in messages {
-                    let group = first.filter(|_| mutant!(M37)).unwrap_or(group);
+                    let group = first.filter(|_| mutant!(HeartbeatBatchMisrouted)).unwrap_or(group);
                     self.rely_on_known(peer, group, &mut message);
                     let beats = matches!(message.body, Body::Beat(_) | Body::BeatReply(_));
                     if beats && self.may_speak_for(peer, group, message.from) {
@@ -250,11 +250,15 @@ impl Node {
                 }
             }
             NodeInput::PeerClosed(peer) => {
-                self.doubt(now, peer, |group| !mutant!(M162) || group.replica.is_at_rest());
+                self.doubt(now, peer, |group| {
+                    !mutant!(DisconnectSkipsActiveGroups) || group.replica.is_at_rest()
+                });
             }
             NodeInput::DiskFull(full) => {
                 let groups: Vec<_> = self.groups.keys().copied().collect();
-                for group in groups.into_iter().take(if mutant!(M163) { 1 } else { usize::MAX }) {
+                for group in
+                    groups.into_iter().take(if mutant!(DiskFullReachesOneGroup) { 1 } else { usize::MAX })
+                {
                     self.step(now, group, &Input::DiskFull(full));
                 }
             }
@@ -349,7 +353,7 @@ impl Node {
                     None => self.counters.unknown_route += 1,
                     Some(peer) if matches!(message.body, Body::Beat(_) | Body::BeatReply(_)) => {
                         let due = due_for(&mut self.beats, peer);
-                        if mutant!(M38) {
+                        if mutant!(HeartbeatBatchOverwritten) {
                             due.clear();
                         }
                         due.push(GroupMessage { group, message });
@@ -374,7 +378,7 @@ impl Node {
         let deadline = entry.replica.deadline();
         if deadline != entry.deadline {
             let taken = |at: &Instant| self.deadlines.iter().any(|(other, _)| other == at);
-            let timer = deadline.filter(|at| !mutant!(M39) || !taken(at));
+            let timer = deadline.filter(|at| !mutant!(EqualDeadlineLosesTimer) || !taken(at));
             self.deadlines.extend(timer.map(|at| (at, group)));
             if let Some(at) = core::mem::replace(&mut entry.deadline, deadline) {
                 self.deadlines.remove(&(at, group));

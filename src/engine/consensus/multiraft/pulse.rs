@@ -143,7 +143,8 @@ impl Pulses {
 
     /// Peers that are missed from now on.
     pub(super) fn silent(&mut self, now: Instant) -> Vec<PeerId> {
-        let Some(timing) = self.timing.filter(|_| self.resting > 0 && !mutant!(M160)) else {
+        let Some(timing) = self.timing.filter(|_| self.resting > 0 && !mutant!(HibernationMissesSilentNode))
+        else {
             return Vec::new();
         };
         let mut silent = Vec::new();

@@ -25,7 +25,7 @@ const KEPT_FOR_BUILD: u64 = 1 << 30;
 impl Replica {
     /// The log may forget entries up to `index`, but for some that followers still need.
     pub(super) fn compact(&mut self, now: Now, index: Index, keep_bytes: u64, most_bytes: u64) {
-        let index = if mutant!(M31) { self.applied } else { index };
+        let index = if mutant!(CompactBeyondDurableState) { self.applied } else { index };
         self.applied = self.applied.max(index.min(self.announced));
         let needed = self.needed_by_followers(now, keep_bytes, most_bytes);
         self.forget_to(index.min(self.commit).min(self.applied).min(needed));
@@ -47,7 +47,7 @@ impl Replica {
     pub(super) fn begin_behind(&mut self, target: Index) -> SnapshotMeta {
         let term = self.log.term_at(target).expect("between the log's start and its end");
         let position = Position::new(target, term);
-        let members_at = if mutant!(M151) { self.log.last().index } else { target };
+        let members_at = if mutant!(CompactionUsesNewestConfig) { self.log.last().index } else { target };
         let configuration = self.configuration_at(members_at).clone();
         self.configurations.retain(|entry| entry.index > target);
         let base = ConfigurationEntry { index: target, configuration: configuration.clone() };
@@ -81,7 +81,7 @@ impl Replica {
             }
             Stage::Probe { .. } | Stage::Replicate { .. } => (progress.matched, keep_bytes),
         });
-        let most_bytes = if mutant!(M107) { u64::MAX } else { most_bytes };
+        let most_bytes = if mutant!(LogRetentionIgnoresDiskSpace) { u64::MAX } else { most_bytes };
         let affordable = needs.filter(|&(index, most)| self.log.bytes_behind(index) <= most.min(most_bytes));
         affordable.map(|(index, _)| index).min().unwrap_or_else(|| self.log.last().index)
     }

@@ -89,7 +89,7 @@ impl Replica {
     fn send_in_place_of_leader(&mut self, to: ReplicaId, chunk: &SnapshotChunk) {
         let SnapshotDescriptor { id, meta, bytes } = &chunk.snapshot;
         let meant = BuiltSnapshot { id: *id, index: meta.position.index, bytes: *bytes };
-        if self.snapshots.latest == Some(meant) || mutant!(M150) {
+        if self.snapshots.latest == Some(meant) || mutant!(DelegateSendsWrongSnapshot) {
             self.send_in_term(to, Body::SnapshotChunk(Box::new(chunk.clone())));
         } else {
             self.offer_snapshot(self.snapshots.latest);
@@ -125,7 +125,7 @@ impl Replica {
     pub(super) fn doubt_delegate(&mut self, now: Now, delegate: ReplicaId, again: bool) {
         let Role::Leader(leader) = &self.role else { return };
         let answers = leader.progress(delegate).is_some_and(|progress| self.answers(now, progress));
-        if (again || !answers) && !mutant!(M96) {
+        if (again || !answers) && !mutant!(StuckDelegateNeverReplaced) {
             self.dismiss_delegate(now, delegate);
         }
     }

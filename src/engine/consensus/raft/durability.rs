@@ -76,7 +76,7 @@ impl Durability {
     /// Every entry up to here is durable, and can be read.
     #[inline]
     pub(super) fn durable(&self) -> Index {
-        if mutant!(M121) { self.durable } else { self.durable.min(self.whole_to()) }
+        if mutant!(LostEntriesAcknowledged) { self.durable } else { self.durable.min(self.whole_to()) }
     }
 
     /// Nothing is lost before this entry's end, durable or not.
@@ -112,7 +112,7 @@ impl Durability {
     fn return_with(&mut self, token: WriteToken, first: Index, last: Index) {
         if let Some(lacking) = &mut self.lacking {
             lacking.return_with(token.sequence, first, last);
-            if mutant!(M124) {
+            if mutant!(RepairCountsBeforeDurable) {
                 lacking.settled(token.sequence);
                 self.lacking.take_if(|lacking| lacking.is_over());
             }
@@ -143,7 +143,7 @@ impl Durability {
     pub(super) fn cut(&mut self, from: Index) {
         let kept = from.previous();
         self.durable = self.durable.min(kept);
-        for write in self.outstanding.iter_mut().filter(|_| !mutant!(B21)) {
+        for write in self.outstanding.iter_mut().filter(|_| !mutant!(OverwrittenWriteCountsDurable)) {
             write.reaches = write.reaches.min(kept);
         }
         if let Some(lacking) = &mut self.lacking {
@@ -190,7 +190,7 @@ impl Durability {
 
     /// Whether the token names a write that is under way.
     fn awaits(&self, token: WriteToken) -> bool {
-        (token.boot == self.boot || mutant!(M23))
+        (token.boot == self.boot || mutant!(StaleBootWriteAccepted))
             && token.sequence <= self.issued
             && token.sequence > self.settled
             && !self.outstanding[self.place(token)].done
@@ -204,7 +204,7 @@ impl Durability {
     fn complete(&mut self, token: WriteToken) {
         let at = self.place(token);
         self.outstanding[at].done = true;
-        if mutant!(M153) {
+        if mutant!(CompletionCoversNextWrite) {
             self.outstanding.iter_mut().skip(at).take(2).for_each(|write| write.done = true);
         }
         while let Some(&Outstanding { reaches, done: true, .. }) = self.outstanding.front() {
@@ -280,7 +280,7 @@ impl Replica {
             return;
         }
         if let Err(fault) = result
-            && !mutant!(M22)
+            && !mutant!(FailedWriteCountsDurable)
         {
             self.fault(fault);
             return;
@@ -311,7 +311,7 @@ impl Replica {
         let stands = matches!(self.role, Role::Candidate(_));
         let outputs = &mut self.outputs;
         self.durability.held.retain(|(waits_for, message)| {
-            let due = *waits_for <= settled + u64::from(mutant!(M152));
+            let due = *waits_for <= settled + u64::from(mutant!(MessageReleasedOneWriteEarly));
             // A vote or request of an earlier term is of no use to anyone, nor is the request of one who
             // no longer stands, and whose log may have changed since.
             let asks = matches!(message.body, Body::VoteAsk(_));

@@ -52,7 +52,7 @@ impl Replica {
         self.leaderless = self.leaderless.saturating_add(1);
         // While the disk does not answer, an election could not be won; while a snapshot is being
         // installed, the log is not what it will be.
-        if !self.durability.is_settled() && !mutant!(M104) {
+        if !self.durability.is_settled() && !mutant!(CampaignWithUnflushedWrites) {
             self.await_leader(now);
             return;
         }
@@ -80,7 +80,7 @@ impl Replica {
         // after a crash the candidate must still be what it claimed (Leader Completeness).
         for voter in voters.into_iter().chain(outsider) {
             let ask = self.message(voter, self.vote_ask(Ballot::Real, self.term(), reason));
-            if mutant!(M05) {
+            if mutant!(RequestVoteBeforeDurable) {
                 self.outputs.push_back(super::Output::Send(ask));
             } else {
                 self.send_when_durable(ask);
@@ -111,18 +111,18 @@ impl Replica {
         // Whoever asks has not heard of the leader, or knows of another one: no time to hibernate.
         self.wake(now);
         self.doubt_silence(now);
-        let called = ask.reason == CampaignReason::Transfer && !mutant!(M70);
+        let called = ask.reason == CampaignReason::Transfer && !mutant!(StickinessBlocksTransfer);
         let given_up = self.leads_no_more(from, &ask);
         let bound = self.is_bound_against(now, &ask) && !given_up;
-        if bound || self.is_content(now) && !called && !mutant!(M77) && !given_up {
+        if bound || self.is_content(now) && !called && !mutant!(NoLeaderStickiness) && !given_up {
             // Told all the same, so that a later term of ours is learnt.
             self.answer_vote(from, &ask, Vote::Refused);
             return;
         }
-        if (ask.ballot == Ballot::Real || mutant!(M101)) && ask.campaign_term > self.term() {
+        if (ask.ballot == Ballot::Real || mutant!(PreVoteRaisesTerm)) && ask.campaign_term > self.term() {
             self.adopt_term(now, ask.campaign_term);
         }
-        if mutant!(B05) && ask.ballot == Ballot::Pre {
+        if mutant!(PreVoteResetsElectionTimer) && ask.ballot == Ballot::Pre {
             self.await_leader(now);
         }
         let vote = self.vote_for(now, from, &ask);
@@ -163,23 +163,26 @@ impl Replica {
         let free = match ask.ballot {
             // Its word would not be followed by a vote while its disk does not answer; encouraged again
             // and again, a candidate that cannot win would disturb the one that can.
-            Ballot::Pre => ask.campaign_term > self.term() && (!self.is_stalled(now) || mutant!(M68)),
+            Ballot::Pre => {
+                ask.campaign_term > self.term()
+                    && (!self.is_stalled(now) || mutant!(StalledVoterGrantsPreVote))
+            }
             Ballot::Real => {
-                let kept = |vote| vote == from || mutant!(M03);
+                let kept = |vote| vote == from || mutant!(VoteTwiceInTerm);
                 ask.campaign_term == self.term() && self.hard_state.vote.is_none_or(kept)
             }
         };
         // Leader Completeness: a candidate that lacks a committed entry finds no majority.
         let holds_enough = ask.last.is_up_to_date_with(self.log.last());
         self.called_upon |= !holds_enough && !self.configuration().is_voter(self.settings.id);
-        let granted = (!self.damaged || mutant!(M164)) && free && holds_enough;
+        let granted = (!self.damaged || mutant!(DamagedReplicaVotes)) && free && holds_enough;
         if granted { Vote::Granted } else { Vote::Refused }
     }
 
     fn grant(&mut self, now: Now, to: ReplicaId) {
         if self.hard_state.vote.is_none() {
             self.hard_state = HardState { vote: Some(to), ..self.hard_state };
-            let hard_state = Some(self.hard_state).filter(|_| !mutant!(M01));
+            let hard_state = Some(self.hard_state).filter(|_| !mutant!(VoteNotPersisted));
             self.write(now, Change { hard_state, ..Change::default() });
         }
         // One who has voted waits for the outcome before standing itself.
@@ -192,7 +195,7 @@ impl Replica {
         let message = self.message(to, Body::VoteReply(reply));
         match ask.ballot {
             // Election Safety: a vote that could be forgotten is not given.
-            Ballot::Real if !mutant!(B01) => self.send_when_durable(message),
+            Ballot::Real if !mutant!(VoteSentBeforeDurable) => self.send_when_durable(message),
             Ballot::Real | Ballot::Pre => self.outputs.push_back(super::Output::Send(message)),
         }
     }
@@ -241,7 +244,7 @@ impl Replica {
             return Election::Open;
         };
         let grants = || candidate.votes.iter().filter(|(_, vote)| *vote == Vote::Granted).count();
-        if mutant!(B04) && 2 * grants() > self.configuration().voters.len() {
+        if mutant!(DuplicateVotesCounted) && 2 * grants() > self.configuration().voters.len() {
             return Election::Won;
         }
         quorum::election(self.configuration(), |voter| candidate.vote_of(voter))
@@ -264,10 +267,10 @@ impl Replica {
         let wait = self.draw_duration(step * rank, step / 2 + Duration::from_nanos(1));
         let hesitation = self.hesitation();
         // No hint shortens a promise: the leader may be well, and serve reads.
-        self.bound = self.bound.filter(|_| !mutant!(M80));
+        self.bound = self.bound.filter(|_| !mutant!(DisconnectEndsLeasePromise));
         let free = self.bound_until(now).unwrap_or(now.monotonic);
         let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role else { return };
-        if following.leader == replica && !mutant!(M105) {
+        if following.leader == replica && !mutant!(LeaderDisconnectIgnored) {
             following.unreachable = true;
             *deadline = (*deadline).min(free + wait + hesitation);
         }

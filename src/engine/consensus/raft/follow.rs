@@ -64,14 +64,18 @@ impl Replica {
             let payload = payload.expect("checked above");
             self.extend(now, append, matching, payload);
         }
-        if mutant!(B07) && last >= self.commit && last < self.log.last().index {
+        if mutant!(StaleAppendTruncatesLog) && last >= self.commit && last < self.log.last().index {
             self.truncate(last.next());
             self.write(now, Change { truncate_from: Some(last.next()), ..Change::default() });
         }
-        let verified = if mutant!(B07) { last } else { last.max(self.verified()) };
+        let verified = if mutant!(StaleAppendTruncatesLog) { last } else { last.max(self.verified()) };
         self.following_mut().verified = Some(verified);
         // Not our own last index: what lies behind the verified part may differ from the leader's.
-        self.learn_commit(append.commit.min(if mutant!(B09) { self.log.last().index } else { verified }));
+        self.learn_commit(append.commit.min(if mutant!(FollowerCommitsUnverified) {
+            self.log.last().index
+        } else {
+            verified
+        }));
         self.answer_append(last);
     }
 
@@ -80,7 +84,7 @@ impl Replica {
         if append.prev == self.log.last() {
             return Some(append.prev.index);
         }
-        let blind = mutant!(M10) && append.prev.index <= self.log.last().index;
+        let blind = mutant!(AppendSkipsPrevTermCheck) && append.prev.index <= self.log.last().index;
         let mut matching = if self.log.holds(append.prev) || blind {
             append.prev.index
         } else if append.prev.index < self.commit {
@@ -96,7 +100,7 @@ impl Replica {
                 matching = matching.max(run.index);
                 continue;
             }
-            let equal = |term| term == run.term || mutant!(M11);
+            let equal = |term| term == run.term || mutant!(ConflictingEntryKept);
             while matching < run.index && self.log.term_at(matching.next()).is_some_and(equal) {
                 matching = matching.next();
             }
@@ -123,7 +127,10 @@ impl Replica {
         self.log.append(&range);
         let last = self.log.last().index;
         self.note_age(now, last, append.created);
-        let appended = append.configurations.iter().filter(|entry| entry.index >= first || mutant!(M147));
+        let appended = append
+            .configurations
+            .iter()
+            .filter(|entry| entry.index >= first || mutant!(DuplicateConfigReapplied));
         for entry in appended {
             self.enter_configuration(entry.clone());
         }
@@ -136,10 +143,10 @@ impl Replica {
         assert!(from > self.commit, "State Machine Safety: committed entries are never truncated");
         self.log.truncate_from(from);
         self.forget_ages(from);
-        if !mutant!(M145) {
+        if !mutant!(TruncationKeepsDurableIndex) {
             self.durability.cut(from);
         }
-        if self.configuration_index() >= from && !mutant!(M26) {
+        if self.configuration_index() >= from && !mutant!(TruncatedConfigKept) {
             // A configuration lives and dies with its entry.
             self.configurations.retain(|entry| entry.index < from);
             self.outputs.push_back(Output::Members(self.configuration().clone()));
@@ -194,9 +201,14 @@ impl Replica {
     /// that is ahead of its log.
     #[inline(always)]
     pub(super) fn announce_commit(&mut self) {
-        let ready = if mutant!(M20) { self.commit } else { self.commit.min(self.durability.durable()) };
+        let ready = if mutant!(ApplyBeforeLocallyDurable) {
+            self.commit
+        } else {
+            self.commit.min(self.durability.durable())
+        };
         // What follows an installed snapshot is applied to its state, which is not there before.
-        if ready > self.announced && (mutant!(M63) || !self.durability.is_installing()) {
+        if ready > self.announced && (mutant!(ApplyDuringSnapshotInstall) || !self.durability.is_installing())
+        {
             self.announced = ready;
             if self.settings.witness {
                 self.forget_as_witness();
@@ -209,7 +221,8 @@ impl Replica {
     /// Answers an append that reached `last`: now, where all of it is durable; else the
     /// acknowledgement follows when it is.
     fn answer_append(&mut self, last: Index) {
-        let is_known = mutant!(M146) && self.acknowledgeable() <= self.following_mut().acknowledged;
+        let is_known =
+            mutant!(DuplicateAppendNotAcked) && self.acknowledgeable() <= self.following_mut().acknowledged;
         if self.acknowledgeable() >= last && !is_known {
             self.send_acknowledgement();
         }
@@ -228,8 +241,10 @@ impl Replica {
     /// Leader Completeness: only what is both equal to the leader's log and durable here counts
     /// towards a majority.
     fn acknowledgeable(&self) -> Index {
-        let verified = if mutant!(B08) { self.log.last().index } else { self.verified() };
-        let durable = if mutant!(M15) { self.log.last().index } else { self.durability.durable() };
+        let verified =
+            if mutant!(AckIncludesUnverifiedSuffix) { self.log.last().index } else { self.verified() };
+        let durable =
+            if mutant!(AckBeforeDurable) { self.log.last().index } else { self.durability.durable() };
         verified.min(durable)
     }
 
@@ -263,7 +278,9 @@ impl Replica {
         let following = self.following_mut();
         following.round = following.round.max(round);
         let (leader, verified) = (following.leader, following.verified);
-        if let Some(verified) = verified.max(Some(self.log.last().index).filter(|_| mutant!(B09))) {
+        if let Some(verified) =
+            verified.max(Some(self.log.last().index).filter(|_| mutant!(FollowerCommitsUnverified)))
+        {
             self.learn_commit(beat.commit.min(verified));
         }
         if !beat.silence.is_zero() && verified == Some(self.log.last().index) {
@@ -275,7 +292,7 @@ impl Replica {
 
     /// The round that an answer confirms. One whose disk may have forgotten a vote cannot say who leads, and confirms none.
     fn confirmable(&self, round: Round) -> Round {
-        if self.damaged && !mutant!(M165) { Round(0) } else { round }
+        if self.damaged && !mutant!(DamagedReplicaConfirmsLeader) { Round(0) } else { round }
     }
 
     /// Tells one who leads an earlier term of ours.
@@ -291,7 +308,7 @@ impl Replica {
     #[inline(always)]
     pub(super) fn send_in_term(&mut self, to: ReplicaId, body: Body) {
         let message = self.message(to, body);
-        if self.term_is_durable() || mutant!(M88) {
+        if self.term_is_durable() || mutant!(ReplyBeforeTermDurable) {
             self.outputs.make(|| Output::Send(message));
         } else {
             self.send_when_durable(message);

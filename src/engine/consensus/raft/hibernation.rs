@@ -59,13 +59,13 @@ impl Replica {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.active = now.monotonic;
         if let Pace::Rest { since, silence } = leader.pace
-            && !mutant!(M102)
+            && !mutant!(HibernatingLeaderNeverWakes)
         {
             leader.pace = Pace::Busy;
             leader.next_beat = timing.next_beat(now.monotonic);
             // Nobody was to be asked since the last heartbeat: that time is held against nobody, and excuses nobody who
             // was missed before, or while this process stood still for longer than that.
-            let unasked = if mutant!(M312) {
+            let unasked = if mutant!(WakeRevivesSilentVoters) {
                 silence + timing.election
             } else {
                 now.monotonic.since(since).min(silence)
@@ -98,11 +98,12 @@ impl Replica {
         // A voter that is gone is not waited for: when it is back it asks for votes, and that wakes us. A learner or a
         // witness says nothing of itself.
         let gone = |id: ReplicaId, progress: &Progress| {
-            let asks = self.configuration().is_voter(id) && (!progress.witness || mutant!(M317));
+            let asks = self.configuration().is_voter(id)
+                && (!progress.witness || mutant!(HibernateWithAbsentWitness));
             asks && now.monotonic.since(progress.heard) >= election
         };
         let holds_all = |progress: &Progress| match &progress.stage {
-            Stage::Replicate { .. } => progress.matched == last || mutant!(M167),
+            Stage::Replicate { .. } => progress.matched == last || mutant!(HibernateWithLaggingMember),
             Stage::Probe { .. } | Stage::Snapshot(_) => false,
         };
         self.settings.timing.hibernation.is_some_and(|silence| silence > self.settings.timing.heartbeat)

@@ -40,7 +40,7 @@ impl Replica {
         let Proposal { count, bytes, payload } = proposal;
         if let Err(reason) = self.check_proposal(&proposal) {
             self.outputs.push_back(Output::ProposalRefused { payload, reason });
-            if !mutant!(M138) || reason != Refusal::Busy(BusyReason::WritesOutstanding) {
+            if !mutant!(RefusedProposalAppended) || reason != Refusal::Busy(BusyReason::WritesOutstanding) {
                 return;
             }
         }
@@ -59,10 +59,12 @@ impl Replica {
         if count == 0 || count > limits.append_entries || oversized {
             return Err(Refusal::Malformed);
         }
-        if leader.transfer.is_some() && !mutant!(M71) {
+        if leader.transfer.is_some() && !mutant!(ProposalsDuringTransfer) {
             return Err(Refusal::Busy(BusyReason::LeadershipTransfer));
         }
-        if leader.uncommitted.bytes() + proposal.bytes > limits.uncommitted_bytes && !mutant!(M106) {
+        if leader.uncommitted.bytes() + proposal.bytes > limits.uncommitted_bytes
+            && !mutant!(UncommittedLimitIgnored)
+        {
             return Err(Refusal::Busy(BusyReason::UncommittedBytes));
         }
         if self.durability.outstanding() >= limits.writes_outstanding {
@@ -143,8 +145,9 @@ impl Replica {
         let Role::Leader(leader) = &self.role else { return false };
         let timing = self.settings.timing;
         let stalled = self.is_stalled(now);
-        let heard = mutant!(M04) || now.monotonic.since(self.majority_heard(leader, now)) < timing.election;
-        (!stalled || mutant!(M09)) && heard
+        let heard = mutant!(CheckQuorumSkipped)
+            || now.monotonic.since(self.majority_heard(leader, now)) < timing.election;
+        (!stalled || mutant!(StalledLeaderKeepsLeading)) && heard
     }
 
     /// Since when a majority has been heard of.
@@ -167,7 +170,7 @@ impl Replica {
     /// Begins a round: a heartbeat to every follower, whose answers prove that this replica led when
     /// the round began.
     pub(super) fn start_round(&mut self, now: Now) {
-        let commit = if mutant!(M19) { self.log.last().index } else { self.commit };
+        let commit = if mutant!(HeartbeatCommitsLastIndex) { self.log.last().index } else { self.commit };
         let Role::Leader(leader) = &self.role else { return };
         let next_beat = self.beat_after(leader, now.monotonic);
         let Some(leader) = self.leader_mut() else { return };
@@ -197,7 +200,7 @@ impl Replica {
             self.counters.hostile += 1;
             return;
         }
-        let round = if mutant!(B19) { leader.round } else { round };
+        let round = if mutant!(StaleAckConfirmsReads) { leader.round } else { round };
         let Some(progress) = leader.progress_mut(from) else { return };
         progress.heard = now.monotonic;
         if round > progress.round {
@@ -225,11 +228,11 @@ impl Replica {
         let Some(leader) = self.leader_mut() else { return };
         let latest = leader.round;
         let Some(progress) = leader.progress_mut(from) else { return };
-        if round < progress.trusted_from && !mutant!(M128) {
+        if round < progress.trusted_from && !mutant!(AckOfLostEntriesCounted) {
             // Leader Completeness: what its disk has lost since counts towards no majority.
             return;
         }
-        let index = if mutant!(M14) { progress.next.previous().max(index) } else { index };
+        let index = if mutant!(AckCoversAllSent) { progress.next.previous().max(index) } else { index };
         if index > progress.matched {
             (progress.matched, progress.matched_in) = (index, latest);
             progress.next = progress.next.max(index.next());
@@ -274,10 +277,12 @@ impl Replica {
             }
             // Where messages overtake each other, each of a whole window may be refused: one of them counts until
             // the next heartbeat, or every refusal would call for another window.
-            Stage::Replicate { .. } => (round > progress.rewound || mutant!(M95), false),
+            Stage::Replicate { .. } => {
+                (round > progress.rewound || mutant!(EveryRejectionResendsWindow), false)
+            }
             Stage::Snapshot(_) => (false, false),
         };
-        if !answers_current || hint.index > prev || mutant!(M12) {
+        if !answers_current || hint.index > prev || mutant!(RejectionKeepsNextIndex) {
             return;
         }
         if let Stage::Replicate { .. } = progress.stage {
@@ -286,7 +291,7 @@ impl Replica {
         let lost = prev <= progress.matched;
         if lost {
             // Refused before it acknowledged that, and overtaken: nothing is lost.
-            let is_old = round <= progress.matched_in && !mutant!(M129);
+            let is_old = round <= progress.matched_in && !mutant!(StaleRejectionLowersMatch);
             if !answers_probe || prev == Index::ZERO || is_old {
                 return;
             }
@@ -297,7 +302,7 @@ impl Replica {
         let Some(progress) = self.leader_mut().and_then(|leader| leader.progress_mut(from)) else { return };
         // Every rejection moves the probe back, so that it ends.
         let next = found.min(prev.previous_or_zero()).max(progress.matched).next();
-        if mutant!(M13) {
+        if mutant!(RejectionHintTakenAsMatch) {
             progress.matched = next.previous();
         }
         progress.probe_from(next);
@@ -320,16 +325,20 @@ impl Replica {
         let Some(progress) = leader.progress_mut(from) else { return };
         // Less than it acknowledged, where it restarted and heard an append from before that.
         let held = reply.verified.unwrap_or(Index::ZERO);
-        let held = if mutant!(M139) { held.max(progress.matched) } else { held };
+        let held = if mutant!(RestartedFollowerNotProbed) { held.max(progress.matched) } else { held };
         match &mut progress.stage {
             // A heartbeat that left later is answered before it: the probe, or its answer, was lost.
-            Stage::Probe { waiting } if waiting.is_some_and(|sent| sent < reply.round) && !mutant!(M16) => {
+            Stage::Probe { waiting }
+                if waiting.is_some_and(|sent| sent < reply.round) && !mutant!(LostProbeNotResent) =>
+            {
                 *waiting = None;
             }
             Stage::Probe { .. } => {}
             // It restarted, or stood for election meanwhile: until an append shows it again that its
             // log equals ours, it cannot believe what is committed.
-            Stage::Replicate { .. } if latest && reply.verified.is_none() && !mutant!(M139) => {
+            Stage::Replicate { .. }
+                if latest && reply.verified.is_none() && !mutant!(RestartedFollowerNotProbed) =>
+            {
                 progress.probe_from(progress.matched.next());
             }
             Stage::Replicate { .. } if latest && held < progress.sent_at_beat => {
@@ -345,7 +354,7 @@ impl Replica {
                 progress.behind_at_beat = None;
                 // It holds everything but has not said that it is durable: its disk is slow, or its
                 // acknowledgement was lost. Only asking again tells which.
-                if latest && progress.matched < progress.sent_at_beat && !mutant!(M17) {
+                if latest && progress.matched < progress.sent_at_beat && !mutant!(LostAckNotRequested) {
                     let asked = progress.sent_at_beat;
                     self.ask_for_acknowledgement(from, asked);
                 }
@@ -361,7 +370,7 @@ impl Replica {
         let Some(term) = self.log.term_at(index) else {
             // Its acknowledgement was lost and the log is purged past it: only a snapshot helps.
             if let Some(progress) = self.leader_mut().and_then(|leader| leader.progress_mut(to))
-                && !mutant!(M65)
+                && !mutant!(NoProbeAfterCompaction)
             {
                 progress.probe_from(progress.matched.next());
             }
@@ -403,7 +412,7 @@ impl Replica {
                 Stage::Replicate { inflight } => next <= last && inflight.has_room(&self.settings.limits),
                 Stage::Snapshot(_) => return self.send_chunks(now, to),
             };
-            if !may_send || mutant!(B17) && start == last {
+            if !may_send || mutant!(EmptyLogStopsReplication) && start == last {
                 return;
             }
             match (next <= start, progress.witness) {
@@ -476,7 +485,7 @@ impl Replica {
         let agreed = self.copied_of(leader, agreed);
         // Leader Completeness: an entry of an earlier term is committed only along with one of
         // this term, however many replicas hold it (figure 8 of the paper).
-        if agreed <= self.commit || agreed < leader.first_of_term && !mutant!(B10) {
+        if agreed <= self.commit || agreed < leader.first_of_term && !mutant!(CommitOldTermByCount) {
             return;
         }
         if leader.free_at.is_some_and(|at| now.monotonic < at) {
@@ -485,7 +494,7 @@ impl Replica {
         self.commit = agreed;
         self.announce_commit();
         if let Some(leader) = self.leader_mut()
-            && !mutant!(M141)
+            && !mutant!(UncommittedBytesNeverFreed)
         {
             leader.uncommitted.free_to(agreed);
         }
@@ -497,13 +506,17 @@ impl Replica {
     #[inline(always)]
     pub(super) fn held_by(&self, leader: &Leader, voter: ReplicaId) -> Index {
         // A leader outside the configuration it appended has no seat, and counts for nothing.
-        let seat = if mutant!(B23) && !self.configuration().is_voter(self.settings.id) {
+        let seat = if mutant!(RemovedLeaderCountsItself) && !self.configuration().is_voter(self.settings.id) {
             self.configuration().voters[0]
         } else {
             self.settings.id
         };
         if voter == seat {
-            if mutant!(B11) { self.log.last().index } else { self.durability.durable() }
+            if mutant!(LeaderCountsUnflushedEntries) {
+                self.log.last().index
+            } else {
+                self.durability.durable()
+            }
         } else {
             leader.progress(voter).map_or(Index::ZERO, |progress| progress.matched)
         }

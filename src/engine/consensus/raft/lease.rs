@@ -62,7 +62,7 @@ impl LeaseTerms {
     pub fn lease(&self) -> Duration {
         let drift = u64::from(self.drift_ppm.min(MILLION));
         let million = u64::from(MILLION);
-        let drift = if mutant!(M82) { 0 } else { drift };
+        let drift = if mutant!(LeaseIgnoresClockDrift) { 0 } else { drift };
         let nanos = u64::from(self.promise.millis()) * 1_000_000 * (million - drift) / (million + drift);
         Duration::from_nanos(nanos)
     }
@@ -111,13 +111,13 @@ impl Replica {
                 leader.progress(voter).and_then(|progress| progress.promised)
             }
         });
-        if mutant!(M85) {
+        if mutant!(LeaseWithoutQuorum) {
             began = leader.followers.iter().filter_map(|(_, progress)| progress.promised).max();
         }
         // Before the leader has committed in its own term it does not know what is committed.
-        let knows = self.commit >= leader.first_of_term || mutant!(M83);
+        let knows = self.commit >= leader.first_of_term || mutant!(LeaseReadBeforeTermCommit);
         // Who was chosen to take over may win an election at any time in this term, however late it hears of it.
-        let offered = leader.offered.is_some() && !mutant!(M87);
+        let offered = leader.offered.is_some() && !mutant!(LeaseReadAfterTimeoutNow);
         knows && !offered && began.is_some_and(|began| now.monotonic < began + terms.lease())
     }
 
@@ -152,7 +152,7 @@ impl Replica {
     pub(super) fn count_promise(&mut self, now: Now, from: ReplicaId, round: Round) {
         let Some(leader) = self.leader_mut() else { return };
         let Some(&(_, began)) = leader.lease.asked.iter().find(|(asked, _)| *asked == round) else { return };
-        let began = if mutant!(M81) { now.monotonic } else { began };
+        let began = if mutant!(LeaseStartsAtResponse) { now.monotonic } else { began };
         if let Some(progress) = leader.progress_mut(from) {
             progress.promised = progress.promised.max(Some(began));
         }
@@ -165,7 +165,7 @@ impl Replica {
         // A shorter promise takes nothing back.
         let until = self.bound.map_or(until, |bound| until.max(bound.until));
         self.bound = Some(Bound { term: self.term(), until });
-        if self.hard_state.promise < Some(promise) && !mutant!(B20) {
+        if self.hard_state.promise < Some(promise) && !mutant!(LeasePromiseNotPersisted) {
             self.hard_state = HardState { promise: Some(promise), ..self.hard_state };
             self.write(now, Change { hard_state: Some(self.hard_state), ..Change::default() });
         }
@@ -194,12 +194,14 @@ impl Replica {
     /// before the promises of a majority had run out, or their leader had given up what they are good for.
     pub(super) fn end_promise_to_earlier_leader(&mut self) {
         let term = self.term();
-        self.bound.take_if(|bound| bound.term < term || mutant!(M142));
+        self.bound.take_if(|bound| bound.term < term || mutant!(LeaderMessageEndsPromise));
     }
 
     /// Waits until a promise has run out before standing for election. Returns whether there is one.
     pub(super) fn wait_for_promise(&mut self, now: Now) -> bool {
-        let Some(until) = self.bound_until(now).filter(|_| !mutant!(M84)) else { return false };
+        let Some(until) = self.bound_until(now).filter(|_| !mutant!(CampaignDuringLeasePromise)) else {
+            return false;
+        };
         // Others are bound until about the same time.
         let election = self.settings.timing.election;
         let wait = self.draw_duration(Duration::ZERO, election / 2);

@@ -162,7 +162,7 @@ impl LogMeta {
             // Where a range has several terms the share of each is not known: spread the bytes evenly.
             let mut bytes = if count == total { range.bytes } else { (range.bytes / total + 1) * count };
             // A run is sent whole, so none may have more entries than a message. Longer ones come from disk.
-            while last.index.0 - before.0 > APPEND_ENTRIES_MAX && !mutant!(M313) {
+            while last.index.0 - before.0 > APPEND_ENTRIES_MAX && !mutant!(OversizedAppendNotSplit) {
                 let share = bytes / (last.index.0 - before.0) * RUN_ENTRIES_MAX;
                 before = Index(before.0 + RUN_ENTRIES_MAX);
                 self.append_run(Run { last: Position::new(before, last.term), bytes: share });

@@ -56,7 +56,7 @@ const STAMPS_PER_BEAT: u32 = 4;
 impl Ages {
     /// The ages of a log that was just read from disk.
     pub(super) fn of_restart(timing: &Timing, now: Now) -> Option<Box<Self>> {
-        let newest = if mutant!(M94) { Instant::default() } else { now.monotonic };
+        let newest = if mutant!(RestartExpiresLogLease) { Instant::default() } else { now.monotonic };
         log_lease(timing).map(|_| Box::new(Self { newest, stamps: VecDeque::new() }))
     }
 
@@ -75,7 +75,7 @@ impl Replica {
     pub(super) fn note_age(&mut self, now: Now, last: Index, created: Option<NonZeroU64>) {
         let (commit, pause) = (self.commit, self.settings.timing.heartbeat / STAMPS_PER_BEAT);
         let Some(ages) = &mut self.ages else { return };
-        ages.newest = if mutant!(M144) { ages.newest } else { now.monotonic };
+        ages.newest = if mutant!(AppendSkipsLogLeaseRenewal) { ages.newest } else { now.monotonic };
         while ages.stamps.get(1).is_some_and(|second| second.index <= commit) {
             ages.stamps.pop_front();
         }
@@ -99,7 +99,8 @@ impl Replica {
 
     /// When a leader that is elected now may commit; at once where earlier ones have no lease.
     pub(super) fn free_to_commit_at(&self, wished_for: bool) -> Option<Instant> {
-        let terms = log_lease(&self.settings.timing).filter(|_| !wished_for && !mutant!(M92))?;
+        let terms =
+            log_lease(&self.settings.timing).filter(|_| !wished_for && !mutant!(CommitDuringOldLogLease))?;
         self.ages.as_ref().map(|ages| ages.newest + terms.promise.duration())
     }
 

@@ -197,7 +197,7 @@ impl Window {
     /// Returns the room of everything up to `index`.
     pub(super) fn free_to(&mut self, index: Index) {
         while let Some(&(last, bytes)) = self.messages.front() {
-            if last > index || mutant!(M18) {
+            if last > index || mutant!(InflightWindowNeverFreed) {
                 return;
             }
             self.messages.pop_front();

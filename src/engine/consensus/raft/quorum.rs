@@ -22,7 +22,7 @@ pub(super) fn agreed<T: Ord + Copy + Default>(
     configuration: &Configuration,
     value_of: impl Fn(ReplicaId) -> T,
 ) -> T {
-    if mutant!(B12) {
+    if mutant!(LearnersCountInQuorum) {
         let members = configuration.members();
         return reached_by::<MEMBERS_MAX, _>(
             members.into_iter(),
@@ -31,7 +31,7 @@ pub(super) fn agreed<T: Ord + Copy + Default>(
         );
     }
     let voters = reached_by_majority(&configuration.voters, &value_of);
-    if configuration.is_joint() && !mutant!(B14) {
+    if configuration.is_joint() && !mutant!(JointCommitIgnoresOldVoters) {
         voters.min(reached_by_majority(&configuration.outgoing, &value_of))
     } else {
         voters
@@ -66,7 +66,8 @@ pub(super) fn copied<T: Ord + Copy + Default>(
     let halves = [&configuration.voters, &configuration.outgoing].into_iter();
     let witnessed = halves.filter(|half| half.iter().any(is_witness));
     let reached = witnessed.map(|half| {
-        let full = half.iter().copied().filter(|voter| !is_witness(voter) || mutant!(M156));
+        let full =
+            half.iter().copied().filter(|voter| !is_witness(voter) || mutant!(WitnessCountsAsDataCopy));
         reached_by::<MEMBERS_MAX, _>(full.clone(), copies.min(full.count()), &value_of)
     });
     reached.min()
@@ -98,7 +99,7 @@ fn reached_by<const MOST: usize, T: Ord + Copy + Default>(
 
 /// How many of these voters decide.
 pub(super) fn majority(voters: usize) -> usize {
-    if mutant!(B03) { voters.div_ceil(2) } else { voters / 2 + 1 }
+    if mutant!(HalfCountsAsMajority) { voters.div_ceil(2) } else { voters / 2 + 1 }
 }
 
 /// How an election stands. `vote_of` tells a voter's answer, where it gave one.
@@ -118,7 +119,7 @@ pub(super) fn election(
             Election::Open
         }
     };
-    if mutant!(B13) && configuration.is_joint() {
+    if mutant!(JointElectionCountsUnion) && configuration.is_joint() {
         let union = Configuration { learners: Vec::new(), ..configuration.clone() }.members();
         return half(&union);
     }

@@ -30,12 +30,12 @@ impl Replica {
             }
         };
         if let Some(reason) = refused {
-            if !mutant!(M130) || !matches!(reason, Refusal::Busy(_)) {
+            if !mutant!(ExcessReadNeverAnswered) || !matches!(reason, Refusal::Busy(_)) {
                 self.outputs.push_back(Output::ReadRefused { read, reason });
             }
             return;
         }
-        if mutant!(M34) {
+        if mutant!(ReadWithoutLeadershipCheck) {
             self.outputs.push_back(Output::ReadReady { read, index: self.commit });
             return;
         }
@@ -50,7 +50,7 @@ impl Replica {
         }
         if let Some(leader) = self.leader_mut() {
             match leader.reads.confirming.back_mut() {
-                Some((_, _, readers)) if mutant!(M35) => readers.push(reader),
+                Some((_, _, readers)) if mutant!(ReadJoinsRunningRound) => readers.push(reader),
                 Some(_) | None => leader.reads.queued.push(reader),
             }
             leader.reads.count += 1;
@@ -68,7 +68,9 @@ impl Replica {
         }
         let Some(limbo) = self.inherited_lease(now) else { return false };
         match reader {
-            _ if limbo.first > limbo.last || mutant!(M93) => self.tell_reader(reader, index),
+            _ if limbo.first > limbo.last || mutant!(InheritedLeaseIgnoresLimbo) => {
+                self.tell_reader(reader, index)
+            }
             Reader::Here(read) => self.outputs.push_back(Output::ReadInherited { read, index, limbo }),
             // It may lack the entries in limbo.
             Reader::Follower(..) => return false,
@@ -90,11 +92,11 @@ impl Replica {
         let Role::Leader(leader) = &self.role else { return };
         if leader.reads.queued.is_empty()
             || !leader.reads.confirming.is_empty()
-            || commit < leader.first_of_term && !mutant!(B18)
+            || commit < leader.first_of_term && !mutant!(ReadIndexBeforeTermCommit)
         {
             return;
         }
-        if !mutant!(M140) {
+        if !mutant!(ReadUsesPreviousRound) {
             self.start_round(now);
         }
         if let Some(leader) = self.leader_mut() {

@@ -123,11 +123,12 @@ impl Replica {
     /// The leader answered.
     pub(super) fn on_read_reply(&mut self, now: Now, from: ReplicaId, reply: ReadReply) {
         let asked = self.asked.leader.is_some_and(|(leader, _)| leader == from);
-        let answers =
-            |under_way: &mut UnderWay| asked && (under_way.ask.question == reply.question || mutant!(M86));
+        let answers = |under_way: &mut UnderWay| {
+            asked && (under_way.ask.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
+        };
         let Some(under_way) = self.asked.under_way.take_if(answers) else { return };
         for read in under_way.reads {
-            if mutant!(M132) && reply.index.is_none() {
+            if mutant!(ReadIndexRefusalDropped) && reply.index.is_none() {
                 continue;
             }
             self.outputs.push_back(match reply.index {
@@ -178,7 +179,7 @@ impl Replica {
         let held = core::mem::take(&mut self.asked.held).into_iter().map(|(read, _)| read);
         let under_way = self.asked.under_way.take().map(|under_way| under_way.reads);
         let mut waiting = core::mem::take(&mut self.asked.waiting);
-        waiting.retain(|_| !mutant!(M131));
+        waiting.retain(|_| !mutant!(LeaderChangeDropsQueuedReads));
         for read in under_way.into_iter().flatten().chain(waiting).chain(held) {
             self.outputs.push_back(Output::ReadRefused { read, reason: Refusal::LeadershipLost });
         }
@@ -189,7 +190,8 @@ impl Replica {
         let full = |reads: usize| reads >= self.settings.limits.reads_waiting;
         let takes = match &self.role {
             Role::Leader(leader) => {
-                leader.progress(from).is_some() && (!full(leader.reads.count) || mutant!(M159))
+                leader.progress(from).is_some()
+                    && (!full(leader.reads.count) || mutant!(FollowerReadsBypassLimit))
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Faulted(_) => false,
         };

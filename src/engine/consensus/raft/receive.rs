@@ -39,10 +39,10 @@ impl Replica {
             self.on_vote_ask(now, from, *ask);
             return;
         }
-        let late = mutant!(B16) && matches!(body, Body::SnapshotChunk(_));
-        let deaf = mutant!(B06)
+        let late = mutant!(StaleTermChunkAccepted) && matches!(body, Body::SnapshotChunk(_));
+        let deaf = mutant!(PreVoteRejectionTermIgnored)
             && matches!(body, Body::VoteReply(reply) if reply.ballot == Ballot::Pre && !reply.granted);
-        let deaf = deaf || mutant!(M07) && matches!(self.role, Role::Leader(_));
+        let deaf = deaf || mutant!(LeaderIgnoresHigherTerm) && matches!(self.role, Role::Leader(_));
         if term > self.term() && !deaf {
             self.adopt_term(now, term);
         }
@@ -55,7 +55,9 @@ impl Replica {
         if term < self.term() && !late {
             match body {
                 // A pre-vote raises nobody's term, so the one who answers it may be behind, and stay so.
-                Body::VoteReply(reply) if reply.ballot == Ballot::Pre && !mutant!(M64) => {
+                Body::VoteReply(reply)
+                    if reply.ballot == Ballot::Pre && !mutant!(LowerTermPreVoteDropped) =>
+                {
                     self.on_vote_reply(now, from, *reply);
                 }
                 body => self.teach_term(from, body),
@@ -82,7 +84,7 @@ impl Replica {
                 if late && matches!(self.role, Role::Leader(_)) {
                     self.step_down(now);
                 }
-                let follows = if chunk.delegated && !mutant!(M97) {
+                let follows = if chunk.delegated && !mutant!(DelegateTakenForLeader) {
                     self.follows_another_than(from) || self.is_given_state_by(now, from)
                 } else {
                     self.accept_leader(now, from)
@@ -124,7 +126,7 @@ impl Replica {
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::TimeoutNow(_)
-                if !mutant!(M08) =>
+                if !mutant!(StaleLeaderNotToldTerm) =>
             {
                 self.answer_stale_leader(from);
             }
@@ -236,7 +238,8 @@ fn append_is_well_formed(term: Term, append: &Append) -> bool {
     });
     append.entries.first == append.prev.index.next()
         && rising
-        && !(mutant!(M314) && append.configurations.len() > kotoba_base::limits::MEMBERS_MAX)
+        && !(mutant!(AppendWithManyConfigsRefused)
+            && append.configurations.len() > kotoba_base::limits::MEMBERS_MAX)
         && last.term <= term
         && last.index.0 <= NUMBER_MAX
         && append.entries.count() <= APPEND_ENTRIES_MAX

@@ -36,7 +36,7 @@ impl Replica {
         self.enter_configuration(ConfigurationEntry { index: last.index, configuration });
         self.adjust_followers(now);
         // A majority of fewer voters may have answered already, and nobody who is left may answer again.
-        if !mutant!(M315) {
+        if !mutant!(QuorumShrinkStrandsReads) {
             self.confirm_reads(now);
         }
         last
@@ -49,12 +49,14 @@ impl Replica {
             return Err(Refusal::Busy(BusyReason::LeadershipTransfer));
         }
         let refuse = |reason| Err(Refusal::Reconfiguration(reason));
-        if self.commit < leader.first_of_term && !mutant!(B22) {
+        if self.commit < leader.first_of_term && !mutant!(ReconfigureBeforeTermCommit) {
             // Without an entry of its own term a leader may not know of a change its predecessor
             // committed (Ongaro, raft-dev, 10 July 2015).
             return refuse(ReconfigurationRefusal::NoCommitInTerm);
         }
-        if self.configuration_index() > self.commit && !mutant!(M24) || self.configuration().is_joint() {
+        if self.configuration_index() > self.commit && !mutant!(OverlappingConfigChanges)
+            || self.configuration().is_joint()
+        {
             return refuse(ReconfigurationRefusal::InProgress);
         }
         let wanted = self.wanted(change).map_err(Refusal::Reconfiguration)?;
@@ -84,7 +86,8 @@ impl Replica {
                 remove(&mut wanted.learners, replica) && insert(&mut wanted.voters, replica)
             }
             ConfigurationChange::Remove(replica) => {
-                remove(&mut wanted.voters, replica) || !mutant!(M154) && remove(&mut wanted.learners, replica)
+                remove(&mut wanted.voters, replica)
+                    || !mutant!(LearnerCannotBeRemoved) && remove(&mut wanted.learners, replica)
             }
             ConfigurationChange::SetMembers { mut voters, mut learners } => {
                 voters.sort_unstable();
@@ -112,7 +115,7 @@ impl Replica {
         }
         for &voter in wanted.voters.iter().filter(|voter| !present.contains(voter)) {
             let ready = leader.progress(voter).is_some_and(|progress| self.is_caught_up(progress));
-            if !ready && !mutant!(M72) {
+            if !ready && !mutant!(LaggingLearnerPromoted) {
                 return Err(ReconfigurationRefusal::NotCaughtUp(voter));
             }
         }
@@ -123,7 +126,7 @@ impl Replica {
         for half in [&wanted.voters, present] {
             let (voters, needed) = (half.len(), quorum::majority(half.len()));
             let answering = half.iter().filter(answers).count();
-            if answering < needed && !mutant!(M103) {
+            if answering < needed && !mutant!(ReconfigureWithoutLiveQuorum) {
                 return Err(ReconfigurationRefusal::LosesQuorum { voters, needed, answering });
             }
             let full = || half.iter().filter(|voter| !self.configuration().is_witness(**voter));
@@ -148,7 +151,7 @@ impl Replica {
         let present = &self.configuration().voters;
         let added = wanted.voters.iter().filter(|voter| !present.contains(voter)).count();
         let removed = present.iter().filter(|voter| !wanted.voters.contains(voter)).count();
-        if added + removed <= 1 || mutant!(M73) {
+        if added + removed <= 1 || mutant!(JointConsensusSkipped) {
             return wanted;
         }
         let mut joint = Configuration { outgoing: present.clone(), auto_leave: true, ..wanted };
@@ -164,15 +167,17 @@ impl Replica {
             return;
         }
         let configuration = self.configuration();
-        if mutant!(M75) && self.log.term_at(self.configuration_index()) != Some(self.term()) {
+        if mutant!(InheritedJointConfigNotLeft)
+            && self.log.term_at(self.configuration_index()) != Some(self.term())
+        {
             return;
         }
-        if configuration.is_joint() && configuration.auto_leave && !mutant!(M74) {
+        if configuration.is_joint() && configuration.auto_leave && !mutant!(JointConfigNeverLeft) {
             let mut left = Configuration { outgoing: Vec::new(), auto_leave: false, ..configuration.clone() };
             forget_witnesses(&mut left);
             self.append_configuration(now, left);
             self.replicate_to_all(now);
-        } else if self.is_removed() && !mutant!(M99) {
+        } else if self.is_removed() && !mutant!(RemovedLeaderKeepsLeading) {
             self.hand_over_for_good(now);
         }
     }

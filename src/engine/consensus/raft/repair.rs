@@ -67,7 +67,7 @@ impl Lacking {
 
     /// Entries from `from` on are void.
     pub(super) fn cut(&mut self, from: Index) {
-        self.entries.retain(|entry| *entry < from || mutant!(M273) && *entry == from);
+        self.entries.retain(|entry| *entry < from || mutant!(TruncatedEntryStaysMissing) && *entry == from);
     }
 
     /// A write brings the entries from `first` to `last` back, or a state with their effect.
@@ -81,7 +81,8 @@ impl Lacking {
         let (asked, next) = (&mut self.asked, &mut self.next);
         self.returning.retain(|&(returns, first, last)| {
             if returns <= write {
-                entries.retain(|entry| *entry < first && !mutant!(M155) || *entry > last);
+                entries
+                    .retain(|entry| *entry < first && !mutant!(RepairClearsEarlierLosses) || *entry > last);
                 (*asked, *next) = (None, Instant::default());
             }
             returns > write
@@ -150,7 +151,7 @@ impl Replica {
         let applied = replica.applied;
         if let Some(&needless) = entries.iter().rfind(|entry| **entry <= applied) {
             let _forgotten = replica.begin_behind(needless);
-            replica.owes_purge = !mutant!(M306);
+            replica.owes_purge = !mutant!(SkippedDamageNeverPurged);
             entries.retain(|entry| *entry > needless);
         }
         if !entries.is_empty() {
@@ -187,7 +188,7 @@ impl Replica {
         let (wanted, others) = (self.last_lacking(), self.who_may_have());
         let pause = self.settings.timing.heartbeat;
         let Some(lacking) = self.durability.lacking_mut() else { return };
-        if !mutant!(M300) || lacking.returning.is_empty() {
+        if !mutant!(RepairTimerNotRestarted) || lacking.returning.is_empty() {
             lacking.next = now.monotonic + pause.max(Duration::from_millis(1));
         }
         // What is being written is not asked for again, and what stands before it is written after it.
@@ -222,7 +223,11 @@ impl Replica {
             | Role::Leader(_)
             | Role::Faulted(_) => None,
         };
-        let known = self.configurations.iter().map(|entry| &entry.configuration).filter(|_| !mutant!(M122));
+        let known = self
+            .configurations
+            .iter()
+            .map(|entry| &entry.configuration)
+            .filter(|_| !mutant!(RepairOnlyFromLeader));
         let full = known
             .flat_map(|members| members.members().into_iter().filter(|member| !members.is_witness(*member)));
         let mut others: Vec<_> = full.filter(|member| *member != self.settings.id).collect();
@@ -244,13 +249,13 @@ impl Replica {
             return;
         }
         if wanted.last.index > self.log.start().index
-            || mutant!(M274) && wanted.last.index == self.log.start().index
+            || mutant!(RepairAtLogStartIgnored) && wanted.last.index == self.log.start().index
         {
             self.give_entries(from, wanted);
         } else if let Role::Leader(_) = self.role {
             self.send_state_for(now, from, wanted.first);
         } else if self.followed().is_none()
-            && !mutant!(M127)
+            && !mutant!(NoLeaderlessRepairSnapshot)
             && let Some(built) = self.own_snapshot(self.log.start().index)
         {
             self.give_part(from, built, 0);
@@ -259,7 +264,9 @@ impl Replica {
 
     /// Gives the last of these entries, and those before it that are here as well.
     fn give_entries(&mut self, to: ReplicaId, Wanted { first, last }: Wanted) {
-        if !self.log.holds(last) || mutant!(M123) && self.durability.lacking().is_some() {
+        if !self.log.holds(last)
+            || mutant!(DamagedReplicaRefusesRepair) && self.durability.lacking().is_some()
+        {
             return;
         }
         let most = self.settings.limits.append_entries;
@@ -328,7 +335,7 @@ impl Replica {
         let Some(leader) = self.leader_mut() else { return };
         let latest = leader.round;
         let Some(progress) = leader.progress_mut(to) else { return };
-        if progress.is_sent_a_state() || progress.witness || mutant!(M125) {
+        if progress.is_sent_a_state() || progress.witness || mutant!(LeaderSkipsRepairSnapshot) {
             return;
         }
         let lost = progress.matched >= first;

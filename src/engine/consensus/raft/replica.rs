@@ -275,20 +275,19 @@ impl Replica {
             durability: Durability::new(settings.boot, last.index),
             hard_state: restored.hard_state,
             // When it was given is not known: it is waited out in full.
-            bound: restored.hard_state.promise.filter(|_| !mutant!(M143)).map(|promise| Bound {
-                term: restored.hard_state.term,
-                until: now.monotonic + promise.duration(),
-            }),
+            bound: restored.hard_state.promise.filter(|_| !mutant!(RestartIgnoresLeasePromise)).map(
+                |promise| Bound { term: restored.hard_state.term, until: now.monotonic + promise.duration() },
+            ),
             ages: Ages::of_restart(&settings.timing, now),
             asked: AskedReads::default(),
             role: Role::Follower(Follower { leader: None, deadline: now.monotonic }),
             log,
             configurations: core::iter::once(base)
-                .chain(restored.configurations.into_iter().filter(|_| !mutant!(M27)))
+                .chain(restored.configurations.into_iter().filter(|_| !mutant!(RestartForgetsLoggedConfigs)))
                 .collect(),
             snapshots: Snapshots::default(),
             // Commit safety: what was applied was committed.
-            commit: if mutant!(M21) { last.index } else { applied },
+            commit: if mutant!(RestartCommitsWholeLog) { last.index } else { applied },
             announced: applied,
             applied,
             disk_full: false,
@@ -480,7 +479,8 @@ impl Replica {
     /// The members in force: those of the newest configuration in the log, committed or not.
     #[must_use]
     pub fn configuration(&self) -> &Configuration {
-        let in_force = |entry: &&ConfigurationEntry| !mutant!(M25) || entry.index <= self.commit;
+        let in_force =
+            |entry: &&ConfigurationEntry| !mutant!(ConfigEffectiveOnCommit) || entry.index <= self.commit;
         let newest = self.configurations.iter().rfind(in_force);
         &newest.expect("the base configuration is never removed").configuration
     }
@@ -548,16 +548,18 @@ impl Replica {
 
     /// Whether it may ever stand for election as things are.
     pub(super) fn may_campaign(&self) -> bool {
-        let whole = !self.damaged && (self.durability.lacking().is_none() || mutant!(M120));
-        whole && (!self.disk_full || mutant!(M166)) && self.may_be_needed()
+        let whole =
+            !self.damaged && (self.durability.lacking().is_none() || mutant!(CampaignWithLostEntries));
+        whole && (!self.disk_full || mutant!(CampaignWithFullDisk)) && self.may_be_needed()
     }
 
     /// Whether this replica can lead, and votes, or others believe so and cannot win without it. Where a change of members
     /// is in some logs only, the one whose log lets it win may be no voter in its own eyes (thesis, section
     /// 4.2.2): it was removed, or not promoted yet. Its own vote counts only where its configuration has it.
     fn may_be_needed(&self) -> bool {
-        let votes = self.configuration().is_voter(self.settings.id) || self.called_upon && !mutant!(M76);
-        votes && (!self.settings.witness || mutant!(M91))
+        let votes = self.configuration().is_voter(self.settings.id)
+            || self.called_upon && !mutant!(NeededNonVoterNeverCampaigns);
+        votes && (!self.settings.witness || mutant!(WitnessCampaigns))
     }
 
     /// The next random number: a function of the seed, the replica and how many were drawn before. Replicas with equal
@@ -613,7 +615,7 @@ impl Replica {
 
     /// Stops for good: nothing is known of the disk from a failed write on.
     pub(super) fn fault(&mut self, fault: WriteFault) {
-        if !mutant!(M137) {
+        if !mutant!(FaultedLeaderDropsWaiters) {
             self.end_leadership();
         }
         self.durability.forget_held();
@@ -630,7 +632,7 @@ impl Replica {
             Input::Reconfigure { payload, .. } => {
                 Output::ProposalRefused { payload: *payload, reason: Refusal::Faulted }
             }
-            Input::Read { .. } if mutant!(M136) => return,
+            Input::Read { .. } if mutant!(FaultedReplicaIgnoresReads) => return,
             Input::Read { read, .. } => Output::ReadRefused { read: *read, reason: Refusal::Faulted },
             Input::TransferLeadership(_) => Output::TransferRefused(Refusal::Faulted),
             Input::Tick

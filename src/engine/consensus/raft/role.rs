@@ -91,7 +91,7 @@ impl Candidate {
 
     /// The first answer of a voter counts.
     pub(super) fn record(&mut self, voter: ReplicaId, vote: Vote) {
-        if self.vote_of(voter).is_none() || mutant!(B04) {
+        if self.vote_of(voter).is_none() || mutant!(DuplicateVotesCounted) {
             self.votes.push((voter, vote));
         }
     }

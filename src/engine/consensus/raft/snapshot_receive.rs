@@ -48,7 +48,8 @@ impl Replica {
             return;
         }
         let same = |incoming: &&mut Box<Incoming>| {
-            incoming.snapshot.meta.position == position && (incoming.snapshot.bytes == bytes || mutant!(M148))
+            incoming.snapshot.meta.position == position
+                && (incoming.snapshot.bytes == bytes || mutant!(ChunksOfTwoSnapshotsMixed))
         };
         let incoming = match self.snapshots.incoming.as_mut().filter(same) {
             Some(incoming) => incoming,
@@ -59,7 +60,7 @@ impl Replica {
             None => return self.tell_progress(position, 0),
         };
         let (next_offset, stored) = (incoming.next_offset, incoming.stored);
-        if chunk.offset == next_offset || mutant!(M149) && chunk.offset < next_offset {
+        if chunk.offset == next_offset || mutant!(DuplicateChunkStoredTwice) && chunk.offset < next_offset {
             incoming.next_offset = chunk.end();
             self.outputs.push_back(Output::StoreChunk { chunk, payload });
         } else if stored == bytes {
@@ -68,7 +69,7 @@ impl Replica {
         } else if self.followed().is_some()
             || chunk.offset > next_offset
             || chunk.offset == 0 && stored > 0
-            || mutant!(M310)
+            || mutant!(DuplicateChunksMultiply)
         {
             self.tell_progress(position, stored);
         }
@@ -111,7 +112,8 @@ impl Replica {
         };
         let Some(incoming) = self.snapshots.incoming.as_mut().filter(known) else { return };
         // Reports may overtake each other.
-        incoming.stored = if mutant!(M244) { next_offset } else { incoming.stored.max(next_offset) };
+        incoming.stored =
+            if mutant!(LateReportRewindsChunks) { next_offset } else { incoming.stored.max(next_offset) };
         let stored = incoming.stored;
         if stored < incoming.snapshot.bytes {
             self.tell_progress(position, stored);
@@ -138,7 +140,7 @@ impl Replica {
             self.counters.hostile += 1;
             return;
         }
-        let truncate_from = if self.log.holds(position) && !mutant!(M29) {
+        let truncate_from = if self.log.holds(position) && !mutant!(SnapshotDiscardsMatchingLog) {
             self.log.purge_to(position);
             None
         } else {
@@ -151,7 +153,7 @@ impl Replica {
         self.configurations.retain(|entry| entry.index > position.index);
         // With both halves, where the group is leaving one: it is elected and committed by both.
         let mut configuration = meta.configuration.clone();
-        if mutant!(B15) {
+        if mutant!(SnapshotDropsOutgoingVoters) {
             configuration.outgoing.clear();
         }
         let base = ConfigurationEntry { index: position.index, configuration };
@@ -167,7 +169,7 @@ impl Replica {
             following.verified = following.verified.max(Some(position.index));
         }
         self.write(now, Change { install: Some(meta), truncate_from, ..Change::default() });
-        if mutant!(M30) {
+        if mutant!(SnapshotAckedBeforeDurable) {
             self.acknowledge_committed(position.index);
         }
     }

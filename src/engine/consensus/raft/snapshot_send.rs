@@ -48,7 +48,7 @@ impl Replica {
         // What is acknowledged may end inside a chunk: it may have been another snapshot of the same position.
         let end_of = |offset: u64| {
             let end = offset.saturating_add(snapshot_chunk_bytes).min(snapshot.bytes);
-            (offset < end && (end <= window || mutant!(M316) && offset < window)).then_some(end)
+            (offset < end && (end <= window || mutant!(ChunkExceedsWindow) && offset < window)).then_some(end)
         };
         let from = sending.sent;
         let mut sent = from;
@@ -80,7 +80,7 @@ impl Replica {
     /// The embedder built a snapshot, or could not.
     pub(super) fn snapshot_built(&mut self, now: Now, built: Option<BuiltSnapshot>) {
         let usable = built.filter(|built| built.index <= self.commit && built.bytes > 0);
-        self.snapshots.building = mutant!(M33) && usable.is_none();
+        self.snapshots.building = mutant!(SnapshotBuildNotRetried) && usable.is_none();
         self.snapshots.latest = usable.or(self.snapshots.latest);
         match &self.role {
             // Where it failed, the next heartbeat's answer asks again.
@@ -97,7 +97,8 @@ impl Replica {
     /// What a snapshot stands for, where the log still knows.
     pub(super) fn describe(&self, built: BuiltSnapshot) -> Option<SnapshotDescriptor> {
         let term = self.log.term_at(built.index)?;
-        let members_at = if mutant!(M28) { self.log.start().index } else { built.index };
+        let members_at =
+            if mutant!(SnapshotCarriesOldestConfig) { self.log.start().index } else { built.index };
         let meta = SnapshotMeta {
             position: Position::new(built.index, term),
             configuration: self.configuration_at(members_at).clone(),
@@ -147,7 +148,7 @@ impl Replica {
             let forgot = reply.next_offset < sending.acknowledged;
             let last = if forgot { sending.begun } else { sending.moved };
             let lost = forgot || sending.sent_twice == 0 || sending.acknowledged > sending.sent_twice;
-            if lost && again.since(last) >= heartbeat || mutant!(M89) && forgot {
+            if lost && again.since(last) >= heartbeat || mutant!(StaleReplyRewindsSnapshot) && forgot {
                 sending.acknowledged = reply.next_offset;
                 sending.send_again_from(reply.next_offset);
                 (sending.moved, sending.begun) = (again, again);
@@ -162,7 +163,9 @@ impl Replica {
         let chunk = self.settings.limits.snapshot_chunk_bytes;
         let Some(sending) = self.leader_mut().and_then(|leader| sending_to(leader, to)) else { return };
         let (by, again) = (sending.by, sending.doublings > 0);
-        if now.monotonic.since(sending.moved) >= patience * (1 << sending.doublings) && !mutant!(M32) {
+        if now.monotonic.since(sending.moved) >= patience * (1 << sending.doublings)
+            && !mutant!(LostChunkNotResent)
+        {
             sending.doublings = (sending.doublings + 1).min(DOUBLINGS_MAX);
             // A whole snapshot that was sent may still be installing; its last chunk is enough of a reminder.
             let last = sending.snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes - 1);

@@ -20,7 +20,7 @@ impl Replica {
         self.wake(now);
         match self.successor(now, to) {
             Ok(to) => self.begin_transfer(now, to),
-            Err(Refusal::Busy(_)) if mutant!(M135) => {}
+            Err(Refusal::Busy(_)) if mutant!(SecondTransferNeverAnswered) => {}
             Err(reason) => self.outputs.push_back(Output::TransferRefused(reason)),
         }
     }
@@ -85,7 +85,10 @@ impl Replica {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(Transfer { to, asked, .. }) = leader.transfer else { return };
         let holds = leader.progress(to).is_some_and(|progress| progress.matched == last.index);
-        let (holds, committed) = (holds || mutant!(M157), commit == last.index || mutant!(M158));
+        let (holds, committed) = (
+            holds || mutant!(TimeoutNowToLaggingTarget),
+            commit == last.index || mutant!(TimeoutNowBeforeCommit),
+        );
         if !holds || !committed || asked == Some(leader.round) {
             return;
         }
@@ -106,7 +109,7 @@ impl Replica {
             return false;
         }
         leader.transfer = None;
-        if !mutant!(M134) {
+        if !mutant!(TransferTimeoutNotReported) {
             self.outputs.push_back(Output::TransferEnded(TransferOutcome::TimedOut));
         }
         true
@@ -114,7 +117,7 @@ impl Replica {
 
     /// The leader wants this replica to take over: it stands at once, without a pre-vote.
     pub(super) fn on_timeout_now(&mut self, now: Now, leader: ReplicaId, ask: TimeoutNow) {
-        let meant = self.log.last() == ask.last || mutant!(M69);
+        let meant = self.log.last() == ask.last || mutant!(TimeoutNowIgnoresLogEnd);
         // While the disk has not answered, the log may not be what it will be; the leader asks again.
         if meant && self.may_campaign() && self.durability.is_settled() {
             self.counters.campaigns += 1;

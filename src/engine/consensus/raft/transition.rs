@@ -19,8 +19,12 @@ impl Replica {
         assert!(term > self.term(), "a term is adopted only where it is later");
         // A promise holds in every term.
         let promise = self.promise_in_force(now);
-        self.hard_state = HardState { term, vote: self.hard_state.vote.filter(|_| mutant!(M06)), promise };
-        let hard_state = Some(self.hard_state).filter(|_| !mutant!(M02));
+        self.hard_state = HardState {
+            term,
+            vote: self.hard_state.vote.filter(|_| mutant!(VoteCarriedIntoNextTerm)),
+            promise,
+        };
+        let hard_state = Some(self.hard_state).filter(|_| !mutant!(TermNotPersisted));
         self.write(now, Change { hard_state, ..Change::default() });
         self.step_down(now);
     }
@@ -90,7 +94,7 @@ impl Replica {
             "a pre-vote or a leader's wish precedes every election"
         );
         assert!(
-            self.bound_until(now).is_none() || mutant!(M84),
+            self.bound_until(now).is_none() || mutant!(CampaignDuringLeasePromise),
             "who promised to help elect nobody does not stand"
         );
         self.hard_state = HardState { term: self.term().next(), vote: Some(self.settings.id), promise: None };
@@ -139,7 +143,11 @@ impl Replica {
             self.outputs.push_back(Output::TransferEnded(TransferOutcome::SteppedDown));
         }
         let reads = core::mem::take(&mut leader.reads);
-        let queued = reads.queued.into_iter().filter(|_| !mutant!(M133)).map(|reader| (reader, None));
+        let queued = reads
+            .queued
+            .into_iter()
+            .filter(|_| !mutant!(StepDownDropsQueuedReads))
+            .map(|reader| (reader, None));
         let confirming = reads
             .confirming
             .into_iter()
@@ -148,7 +156,7 @@ impl Replica {
             // Followers find out by themselves.
             let Reader::Here(read) = reader else { continue };
             self.outputs.push_back(match index {
-                Some(index) if mutant!(M36) => Output::ReadReady { read, index },
+                Some(index) if mutant!(StepDownServesPendingReads) => Output::ReadReady { read, index },
                 Some(_) | None => Output::ReadRefused { read, reason: Refusal::LeadershipLost },
             });
         }
@@ -163,7 +171,7 @@ impl Replica {
     /// How much longer this replica waits than one of the highest priority.
     pub(super) fn hesitation(&self) -> core::time::Duration {
         let timing = self.settings.timing;
-        if mutant!(M98) && !timing.hesitation.is_zero() {
+        if mutant!(LowPriorityNeverCampaigns) && !timing.hesitation.is_zero() {
             return core::time::Duration::from_secs(1 << 20);
         }
         timing.hesitation.min(timing.election) / (1 << self.leaderless.min(16))

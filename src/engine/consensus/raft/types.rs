@@ -140,10 +140,10 @@ impl Position {
     /// later term wins, then the longer log (Raft paper, section 5.4.1).
     #[must_use]
     pub fn is_up_to_date_with(self, other: Self) -> bool {
-        if mutant!(B02) {
+        if mutant!(LogComparedByLengthOnly) {
             return self.index >= other.index;
         }
-        if mutant!(M100) {
+        if mutant!(LongerLogBeatsLaterTerm) {
             return self.term >= other.term || self.index >= other.index;
         }
         (self.term, self.index) >= (other.term, other.index)

@@ -89,7 +89,7 @@ impl Replica {
         };
         witnessed.copied = copied;
         witnessed.to = match witnessed.alone {
-            _ if mutant!(M90) => last,
+            _ if mutant!(WitnessAheadOfFollowers) => last,
             true => lone,
             false => copied,
         };

@@ -163,7 +163,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
         self.effects
             .snapshot_task(id, SnapshotJob::Save(FileWriter::new(name, group.applied), machine.snapshot()));
-        if mutant!(M218) {
+        if mutant!(CheckpointDeletedEarly) {
             group.snapshots.checkpoint = None;
             self.collect_garbage(id);
         }
@@ -178,23 +178,23 @@ impl<M: StateMachine, T> Engine<M, T> {
             .ok();
         // A snapshot that was installed meanwhile is newer, and the log begins there.
         let is_newest = |file: &SnapshotFile| {
-            group
-                .snapshots
-                .checkpoint
-                .is_none_or(|old| old.position.index <= file.position.index || mutant!(M219))
+            group.snapshots.checkpoint.is_none_or(|old| {
+                old.position.index <= file.position.index || mutant!(OldCheckpointReplacesNewer)
+            })
         };
         let in_memory = group.machine.as_ref().is_some_and(|machine| machine.durable_index().is_none())
             || group.applying.as_ref().is_some_and(|applying| applying.in_memory);
         if let Some(file) = file.filter(|file| in_memory && is_newest(file)) {
             group.snapshots.checkpoint = Some(file);
-            let index = if mutant!(M216) { group.applied.index } else { file.position.index };
+            let index =
+                if mutant!(CompactBeyondCheckpoint) { group.applied.index } else { file.position.index };
             self.allow_purge(id, index, retention);
         }
         if let Some(since) = requested {
             if file.is_none() {
                 let backoff = now.monotonic.since(since) * BACKOFF_FACTOR;
-                known(&mut self.groups, id).snapshots.backoff_until =
-                    now.monotonic + if mutant!(M287) { backoff } else { backoff.min(BACKOFF_MAX) };
+                known(&mut self.groups, id).snapshots.backoff_until = now.monotonic
+                    + if mutant!(SnapshotBackoffUnbounded) { backoff } else { backoff.min(BACKOFF_MAX) };
             }
             self.offer(now, id, file);
         }
@@ -242,7 +242,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             return;
         }
         self.effects.warn(id, format!("cannot read {}: {error}; taking a new snapshot", file.path()));
-        if snapshots.checkpoint == Some(file) && !mutant!(M237) {
+        if snapshots.checkpoint == Some(file) && !mutant!(UnreadableCheckpointReoffered) {
             snapshots.unreadable = Some(file.name);
             let retention = self.retention(id);
             self.compact(id, retention);
@@ -267,7 +267,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             return;
         }
         group.received.take_if(|received| self.replicas.transfer(id) != Some(received.transfer));
-        let is_given_up = mutant!(M238) && self.replicas.is_installing(id);
+        let is_given_up = mutant!(SnapshotDeletedDuringInstall) && self.replicas.is_installing(id);
         let in_use = [
             group.snapshots.checkpoint.map(|file| file.name),
             group.snapshots.served.map(|(file, _)| file.name),

@@ -57,7 +57,8 @@ pub(super) enum Phase {
 
 impl<M: StateMachine> Registry<M> {
     pub(super) fn is_removed(&self, group: &GroupConfig<M>) -> bool {
-        self.tombstones.contains(&Tombstone { group: group.group, replica: group.replica }) && !mutant!(M434)
+        self.tombstones.contains(&Tombstone { group: group.group, replica: group.replica })
+            && !mutant!(RemovedReplicaRestarts)
     }
 
     /// Whether anything outside the log tells of an earlier life.

@@ -81,7 +81,8 @@ impl<T> Changes<T> {
             effects.reconfigured(change.tag, Err(lost));
         }
         if entry.kind == EntryKind::Configuration
-            && Configuration::decode(&entry.payload).is_ok_and(|members| !members.is_joint() || mutant!(M235))
+            && Configuration::decode(&entry.payload)
+                .is_ok_and(|members| !members.is_joint() || mutant!(JointConfigReportedDone))
         {
             for change in self.appended.extract_if(.., |change| change.position.index <= entry.index) {
                 effects.reconfigured(change.tag, Ok(()));

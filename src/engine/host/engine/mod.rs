@@ -204,7 +204,7 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Takes the result of a task. One from an earlier start of the host is ignored.
     pub fn complete(&mut self, now: Now, completion: Completion<M>) {
-        if completion.origin != self.effects.origin && !mutant!(M226) {
+        if completion.origin != self.effects.origin && !mutant!(StaleTaskCompletionAccepted) {
             return;
         }
         if let Outcome::Log(LogOutcome::Read(id, ..)) | Outcome::Snapshot(id, _) = *completion.outcome {
@@ -269,7 +269,7 @@ impl<M: StateMachine, T> Engine<M, T> {
                 }
             }
             NodeOutput::Group { group, output: Output::Write(plan) }
-                if mutant!(M220) && plan.install.is_some() =>
+                if mutant!(InstallDeletesCheckpointEarly) && plan.install.is_some() =>
             {
                 known(&mut self.groups, *group).snapshots.checkpoint = None;
                 self.collect_garbage(*group);

@@ -204,7 +204,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let end = |position: Position, deadline| {
             // Terms never fall along the log, so an unapplied entry of an earlier term can never be committed.
             let is_lost = position.index > applied.index && position.term < applied.term;
-            let timed_out = if mutant!(M232) { not_leader } else { RequestError::Unknown };
+            let timed_out = if mutant!(TimedOutProposalRefused) { not_leader } else { RequestError::Unknown };
             if is_lost { Some(not_leader) } else { is_due(deadline).then_some(timed_out) }
         };
         group.end_appended(end, &mut self.effects);
@@ -223,7 +223,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         if failed {
             group.changes.abandon(&mut self.effects);
         }
-        if let Some(next) = next.filter(|_| !mutant!(M233)) {
+        if let Some(next) = next.filter(|_| !mutant!(RequestTimerNotRearmed)) {
             self.set_timer(id, next.max(now.monotonic + self.config.request_timeout / SCANS_PER_TIMEOUT));
         }
     }

@@ -128,9 +128,13 @@ impl<M: StateMachine, T> Engine<M, T> {
         (group.machine, group.applied) = (Some(machine), file.position);
         self.effects.event(Event::SnapshotInstalled(id, index));
         // The snapshot does not tell which entries it covers.
-        let overtaken = if mutant!(M231) { RequestError::NotLeader(None) } else { RequestError::Unknown };
+        let overtaken = if mutant!(OvertakenProposalRefused) {
+            RequestError::NotLeader(None)
+        } else {
+            RequestError::Unknown
+        };
         group.end_appended(|position, _| (position.index <= index).then_some(overtaken), &mut self.effects);
-        if !mutant!(M234) {
+        if !mutant!(InstallStrandsReads) {
             group.serve_reads(&mut self.effects);
         }
         if group.has_requests() {

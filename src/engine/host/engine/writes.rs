@@ -57,7 +57,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         if *error != WriteError::Full {
             return self.replicas.written(&[self.writes.batch], Err(error.as_fault()));
         }
-        self.writes.paused = Some(if mutant!(M225) { Vec::new() } else { batch });
+        self.writes.paused = Some(if mutant!(DiskFullBatchDropped) { Vec::new() } else { batch });
         self.effects.timer(now.monotonic + RETRY_PAUSE, Step::RetryWrite);
     }
 

@@ -59,7 +59,7 @@ impl ApplyQueue {
 
     /// Drops the entries that a snapshot covers.
     pub(super) fn skip_to(&mut self, index: Index) {
-        self.entries.retain(|entry| entry.index > index || mutant!(M227));
+        self.entries.retain(|entry| entry.index > index || mutant!(EntriesReappliedOverSnapshot));
         self.bytes = self.entries.iter().map(cost).sum();
         (self.applied, self.loaded, self.is_suspended) = (index, self.loaded.max(index), false);
     }
@@ -207,10 +207,10 @@ impl ReplicaSet {
         let read = queue.reading.expect("a read was planned");
         let overtaken = replica.install.is_some() || queue.is_suspended || read.first != queue.loaded.next();
         match entries {
-            _ if overtaken && !mutant!(M228) => {}
+            _ if overtaken && !mutant!(OvertakenFetchApplied) => {}
             Ok(entries) => {
                 queue.extend(entries);
-                if mutant!(M428) {
+                if mutant!(FetchSkipsNewCommits) {
                     queue.loaded = queue.commit;
                 }
             }

@@ -122,7 +122,8 @@ impl ReplicaSet {
 
     /// A transfer's file has this length now; `None` if it is unusable.
     pub fn chunks_stored(&mut self, id: GroupId, transfer: TransferId, length: Option<u64>) {
-        let Some(incoming) = self.incoming(id).filter(|it| it.waiting.transfer == transfer || mutant!(M239))
+        let Some(incoming) =
+            self.incoming(id).filter(|it| it.waiting.transfer == transfer || mutant!(AbandonedChunksCounted))
         else {
             return;
         };
@@ -175,7 +176,7 @@ impl ReplicaSet {
         };
         install.phase = Phase::Draining;
         self.restore_when_idle(id);
-        if mutant!(M240) {
+        if mutant!(InstallReportedBeforeRestore) {
             self.directives.push_back(Directive::Persisted(id, token, Ok(()), None));
         }
     }
@@ -183,7 +184,7 @@ impl ReplicaSet {
     pub(super) fn restore_when_idle(&mut self, id: GroupId) {
         if let Some(replica) = self.running.get_mut(&id)
             && let Some(Install { position, phase: phase @ Phase::Draining, .. }) = &mut replica.install
-            && (!replica.queue.is_applying() || mutant!(M429))
+            && (!replica.queue.is_applying() || mutant!(RestoreDuringApply))
         {
             *phase = Phase::Restoring;
             self.directives.push_back(Directive::Restore(id, *position));

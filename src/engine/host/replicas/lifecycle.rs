@@ -67,7 +67,7 @@ pub fn finish_removals<D: AppendDisk>(
 
 /// Whether a state must be restored from a snapshot before the log continues it, as after an interrupted installation.
 pub fn needs_snapshot(log: &RecoveredGroup, durable: Index) -> bool {
-    durable < log.start.position.index && !mutant!(M425)
+    durable < log.start.position.index && !mutant!(InterruptedInstallNotResumed)
 }
 
 /// All configurations in a log, oldest first.
@@ -92,8 +92,9 @@ impl ReplicaSet {
         let StoredReplica { log, repairable, applied, commit } = stored;
         let (witness, damaged) = (settings.witness, repairable.is_none());
         let damage = damaged.then_some(ReplicaError::LogDamaged(log.damage));
-        let applied = if mutant!(M243) { applied.max(log.start.position.index) } else { applied };
-        let lacking = repairable.filter(|_| !mutant!(M242)).unwrap_or_default();
+        let applied =
+            if mutant!(StaleStateTakenForCurrent) { applied.max(log.start.position.index) } else { applied };
+        let lacking = repairable.filter(|_| !mutant!(DamagedEntriesNotReported)).unwrap_or_default();
         let mut replica =
             Replica::recover_lacking(settings, Restored { damaged, ..log.restored(applied) }, lacking, now)
                 .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
@@ -157,8 +158,8 @@ impl ReplicaSet {
     pub fn remove(&mut self, id: GroupId) {
         self.stop(id);
         self.removing.insert(id);
-        self.enqueue(removal(id), Some(Continuation::Delete).filter(|_| !mutant!(M427)));
-        if mutant!(M427) {
+        self.enqueue(removal(id), Some(Continuation::Delete).filter(|_| !mutant!(DeleteBeforeRemovalLogged)));
+        if mutant!(DeleteBeforeRemovalLogged) {
             self.directives.push_back(Directive::Delete(id));
         }
     }

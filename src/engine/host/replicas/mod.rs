@@ -246,7 +246,7 @@ impl ReplicaSet {
             ReadPurpose::Apply => self.fetched(id, entries),
             ReadPurpose::Send(peer) => {
                 if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries
-                    && !mutant!(M437)
+                    && !mutant!(UnreadableEntryKept)
                 {
                     self.directives.push_back(Directive::Compact(id, Box::new(error.clone())));
                 }

@@ -58,7 +58,7 @@ impl ReplicaSet {
     fn dispatch(&mut self, peer: PeerId, message: GroupMessage, payload: Option<Payload>) {
         self.directives.push_back(match payload {
             Some(payload) => Directive::Send(peer, message, payload),
-            None if mutant!(M236) => return,
+            None if mutant!(MissingPayloadNotReported) => return,
             None => {
                 let index = payload_index(&message).expect("it has a payload");
                 Directive::Input(message.group, Input::GatherFailed { to: message.message.to, index })

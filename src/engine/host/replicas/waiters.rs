@@ -44,7 +44,8 @@ impl<T> ProposalQueue<T> {
         term_at: impl FnOnce(Index) -> Option<Term>,
     ) -> Option<(T, Option<Index>)> {
         let (position, waiter) = self.0.pop_front_if(|(position, _)| position.index <= committed)?;
-        let is_own = term_at(position.index).is_some_and(|term| term == position.term || mutant!(M230));
+        let is_own = term_at(position.index)
+            .is_some_and(|term| term == position.term || mutant!(ProposalGetsForeignReply));
         Some((waiter, is_own.then_some(position.index)))
     }
 
@@ -79,7 +80,7 @@ impl<T> AppliedWaiters<T> {
 
     /// Queues a read, or gives it back if it may be served now. `applied` is `None` while the state cannot be read.
     pub fn wait(&mut self, index: Index, applied: Option<Index>, waiter: T) -> Option<T> {
-        if applied.is_some_and(|applied| index <= applied || mutant!(M229)) {
+        if applied.is_some_and(|applied| index <= applied || mutant!(ReadBeforeIndexApplied)) {
             return Some(waiter);
         }
         self.0.push((index, waiter));

@@ -72,12 +72,12 @@ impl ReplicaSet {
     /// These batches are durable, or have failed. The log may refuse one before an earlier one ends.
     pub fn written(&mut self, batches: &[u64], result: Result<&WriteReceipt, WriteFault>) {
         let result = result.map(|receipt| self.log.written(receipt));
-        let result = if mutant!(M224) { Ok(()) } else { result };
+        let result = if mutant!(FailedFlushReportedDone) { Ok(()) } else { result };
         for &batch in batches {
             self.writes.flushes += 1;
             let at = self.writes.continuations.partition_point(|(of, ..)| *of < batch);
             while let Some(&(of, id, continuation)) = self.writes.continuations.get(at)
-                && (of == batch || mutant!(M223))
+                && (of == batch || mutant!(FlushCoversQueuedWrites))
             {
                 self.writes.continuations.remove(at);
                 self.continue_after_write(id, continuation, result);
@@ -114,7 +114,7 @@ impl ReplicaSet {
     pub fn compact(&self, id: GroupId, durable: Index, retention: Retention) -> Option<Input> {
         let (replica, Retention { entries, keep_bytes, most_bytes }) = (self.running.get(&id)?, retention);
         let applied = if replica.witness { durable } else { replica.queue.applied };
-        let covered = if mutant!(M217) { applied } else { durable.min(applied) };
+        let covered = if mutant!(CompactBeyondDurableIndex) { applied } else { durable.min(applied) };
         Some(Input::Compact { index: Index(covered.0.saturating_sub(entries)), keep_bytes, most_bytes })
     }
 
@@ -134,7 +134,7 @@ impl ReplicaSet {
         if let Some(position) = plan.install.as_ref().map(|meta| meta.position) {
             self.begin_install(id, position, token);
             continuation = Some(Continuation::Restore(token, position));
-            if mutant!(M426) {
+            if mutant!(RestoreBeforeInstallLogged) {
                 continuation = None;
                 self.install_logged(id, position, token);
             }

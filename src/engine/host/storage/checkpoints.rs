@@ -39,7 +39,9 @@ impl Checkpoints<'_> {
         for &name in self.files {
             match SnapshotFile::open(self.disk, name, self.cluster) {
                 // A received snapshot whose installation was not logged may lie beyond the log.
-                Ok(file) if self.log.index.holds(file.position) || mutant!(M222) => candidates.push(file),
+                Ok(file) if self.log.index.holds(file.position) || mutant!(UnloggedSnapshotRestored) => {
+                    candidates.push(file)
+                }
                 Ok(_) | Err(DiskError::NotFound) => {}
                 Err(error) => unreadable.push((name, error)),
             }

@@ -75,7 +75,7 @@ pub(crate) struct Listing {
 impl Listing {
     pub(crate) fn read(disk: &mut dyn AppendDisk) -> Result<Self, DiskError> {
         // A process that was killed right after a rename leaves a name that a power failure could still take back.
-        if !mutant!(M241) {
+        if !mutant!(RestartSkipsDirectorySync) {
             disk.sync_dir()?;
         }
         let mut listing = Self::default();

@@ -133,7 +133,9 @@ impl SnapshotFile {
         let (data, mut trailer) = buffer.split_at(length);
         let checksum = xxh3_64_with_seed(data, seed);
         let is_last = left == length as u64;
-        if (checksum != trailer.get_u64_le() || is_last && checksum != self.id.0) && !mutant!(M221) {
+        if (checksum != trailer.get_u64_le() || is_last && checksum != self.id.0)
+            && !mutant!(SnapshotBlocksNotVerified)
+        {
             return Err(DiskError::Failed(format!("wrong checksum in the block at offset {at}")));
         }
         Ok(before + (offset % BLOCK_BYTES as u64) as usize..before + length)
@@ -231,16 +233,16 @@ impl FileWriter {
         expected: Option<SnapshotId>,
     ) -> Result<SnapshotFile, DiskError> {
         self.write_block(disk)?;
-        if expected.is_some_and(|id| id != self.file.id) && !mutant!(M215) {
+        if expected.is_some_and(|id| id != self.file.id) && !mutant!(ReceivedSnapshotNotVerified) {
             return Err(DiskError::Failed("the chunks do not match the snapshot's checksum".into()));
         }
         let name = self.file.name.partial();
         disk.append(&name, &self.file.footer(cluster))?;
-        if !mutant!(M213) {
+        if !mutant!(SnapshotRenamedBeforeFsync) {
             disk.sync_data(&name)?;
         }
         disk.rename(&name, &self.file.name.complete())?;
-        if !mutant!(M214) {
+        if !mutant!(SnapshotDirectoryNotSynced) {
             disk.sync_dir()?;
         }
         Ok(self.file)

@@ -79,7 +79,7 @@ impl Seal {
 /// The checksum of a payload.
 #[must_use]
 pub fn payload_checksum(payload: &[u8]) -> u32 {
-    if mutant!(M43) {
+    if mutant!(PayloadNotChecksummed) {
         return 0;
     }
     crc32fast::hash(payload)

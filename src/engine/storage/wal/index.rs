@@ -152,7 +152,7 @@ impl EntryIndex {
             let term = run.term;
             self.terms.pop_back();
             let before = self.terms.back().map_or(self.base.index, |run| run.index);
-            if before < last && !mutant!(M173) {
+            if before < last && !mutant!(TruncationDropsWholeTerm) {
                 self.terms.push_back(Position::new(last, term));
                 break;
             }

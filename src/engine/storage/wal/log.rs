@@ -297,10 +297,12 @@ impl KnownLog {
     }
 
     fn truncate(&mut self, from: Index) -> u64 {
-        self.index.truncate(if mutant!(M172) { from.next() } else { from });
+        self.index.truncate(if mutant!(IndexTruncationOffByOne) { from.next() } else { from });
         self.unreadable.retain(|&index| index < from);
         let mut freed = 0;
-        while let Some(entry) = self.cache.pop_back_if(|entry| entry.index >= from && !mutant!(M51)) {
+        while let Some(entry) =
+            self.cache.pop_back_if(|entry| entry.index >= from && !mutant!(TruncatedEntriesStayCached))
+        {
             freed += cost(&entry);
         }
         freed
@@ -335,7 +337,7 @@ impl KnownLog {
             }
             // Terms never fall along a log, so equal ends mean equal terms between them.
             let ends = [self.index.term_at(from), self.index.term_at(run.index)];
-            if ends != [Some(run.term), Some(run.term)] && !mutant!(M50) {
+            if ends != [Some(run.term), Some(run.term)] && !mutant!(EntryFetchIgnoresTerms) {
                 return Err(GatherError::Gone);
             }
             from = run.index.next();

@@ -64,7 +64,7 @@ impl<D: Disk> WalWriter<D> {
         let (mut kept, mut added) = (index.last().index, Vec::new());
         for earlier in before.iter().filter(|earlier| earlier.group == write.group) {
             // The entries of a removed replica are not those of its successor.
-            if earlier.remove && !mutant!(M384) {
+            if earlier.remove && !mutant!(NewEntriesTakenForRepair) {
                 (kept, added) = (Index::ZERO, Vec::new());
             }
             if let Some(from) = earlier.truncate_from {
@@ -81,11 +81,10 @@ impl<D: Disk> WalWriter<D> {
         let damaged = WriteError::Damaged(write.group);
         let kept = reads.and_then(|reads| read_entries(&self.disk, self.log, write.group, &reads).ok());
         let mut entries = write.entries.clone();
-        let behind = kept
-            .ok_or(damaged)?
-            .into_iter()
-            .chain(added.into_iter().filter(|entry| entry.index > given && !mutant!(M275)));
-        entries.extend(behind.filter(|_| !mutant!(M126)));
+        let behind = kept.ok_or(damaged)?.into_iter().chain(
+            added.into_iter().filter(|entry| entry.index > given && !mutant!(RepairDropsBatchedAppends)),
+        );
+        entries.extend(behind.filter(|_| !mutant!(RepairDropsLaterEntries)));
         Ok(GroupWrite { truncate_from: entries.first().map(|entry| entry.index), entries, ..write.clone() })
     }
 }

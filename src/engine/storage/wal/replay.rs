@@ -154,7 +154,7 @@ impl Replay {
     /// what its group is known to have promised was at least about to be promised: keeping it is
     /// always safe, losing it is not.
     pub(super) fn mirrors<'a>(&mut self, mirrors: impl Iterator<Item = &'a Mirror>) {
-        for mirror in mirrors.filter(|_| !mutant!(M46)) {
+        for mirror in mirrors.filter(|_| !mutant!(HardStateMirrorIgnored)) {
             let Some(group) = self.groups.get_mut(&mirror.group) else { continue };
             let rank = |hard: &HardState| (hard.term, hard.vote.is_some(), hard.promise);
             if mirror.chain > group.hard_chain && rank(&mirror.hard_state) > rank(&group.state.hard_state) {
@@ -209,7 +209,7 @@ impl GroupReplay {
 
     fn follow(&mut self, chain: Chain, at: At) {
         let suspect = self.suspect.take();
-        if chain != self.state.chain.next() && !mutant!(M52) {
+        if chain != self.state.chain.next() && !mutant!(RecordGapUndetected) {
             self.lost.get_or_insert(suspect.unwrap_or_else(|| at.damage(DamageKind::Records)));
         }
         self.state.chain = chain;
@@ -224,7 +224,7 @@ impl GroupReplay {
         self.ungrounded |= self.lost.is_some();
         self.state.truncate(from);
         self.unreadable.retain(|&index, _| index < from);
-        self.configurations.retain(|entry| entry.index < from || mutant!(M171));
+        self.configurations.retain(|entry| entry.index < from || mutant!(ReplayRevivesTruncatedConfig));
     }
 
     fn begin_at(&mut self, position: Position, configuration: Option<Configuration>, at: At) {

@@ -187,7 +187,7 @@ impl<'a> Scan<'a> {
 
     /// Whether the batch that cannot be read at `offset` was completed, and so is damaged, not torn.
     fn evidence(&self, offset: u64, next: BatchSequence) -> Option<Completed> {
-        if mutant!(B24) && self.sealed.is_none() {
+        if mutant!(TornTailHidesDamage) && self.sealed.is_none() {
             return None;
         }
         let limit = self.sealed.map_or(u64::MAX, |end| end.offset).min(self.image.length());
@@ -202,7 +202,7 @@ impl<'a> Scan<'a> {
         if let Some(end) = self.sealed {
             return Some(Completed { end: end.offset, next: end.sequence.next() });
         }
-        if mutant!(M44)
+        if mutant!(TornWriteTakenForDamage)
             && let Some(header) = self.batch_header(offset).filter(|header| header.sequence == next)
         {
             let end = offset + (BATCH_HEADER_BYTES as u64) + u64::from(header.body_bytes);
@@ -211,7 +211,8 @@ impl<'a> Scan<'a> {
         // A mark is written while the batch behind it is, so the batch it names was complete.
         let behind = places().filter(|(_, bytes)| Mark::may_stand(bytes)).filter_map(|(at, _)| self.mark(at));
         let marks = self.marks.iter().copied().chain(behind);
-        let mark = marks.filter(|mark| mark.sequence >= next && mark.end > offset && !mutant!(M45));
+        let mark = marks
+            .filter(|mark| mark.sequence >= next && mark.end > offset && !mutant!(CompletionMarkIgnored));
         mark.max_by_key(|mark| mark.end).map(|mark| Completed { end: mark.end, next: mark.sequence.next() })
     }
 
@@ -223,7 +224,9 @@ impl<'a> Scan<'a> {
             end: offset + BATCH_HEADER_BYTES as u64 + u64::from(header.body_bytes),
             next: next.next(),
         });
-        first.filter(|first| first.end < all.end && first.next < all.next && !mutant!(M311)).unwrap_or(all)
+        first
+            .filter(|first| first.end < all.end && first.next < all.next && !mutant!(DamagedBatchesMerged))
+            .unwrap_or(all)
     }
 
     /// Replays what can be read of a range that begins with a batch header, readable or not.

@@ -43,8 +43,11 @@ impl GroupState {
     pub(super) fn begin_at(&mut self, meta: SnapshotMeta) {
         if meta.position.index >= self.start.position.index {
             self.index.purge(meta.position);
-            let configuration =
-                if mutant!(M174) { self.start.configuration.clone() } else { meta.configuration };
+            let configuration = if mutant!(CompactionKeepsOldConfig) {
+                self.start.configuration.clone()
+            } else {
+                meta.configuration
+            };
             self.start = SnapshotMeta { configuration, ..meta };
         }
     }

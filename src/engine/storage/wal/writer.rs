@@ -143,7 +143,9 @@ impl<D: Disk> WalWriter<D> {
         let mut recovery = Recovery {
             log_id: found.as_ref().map_or(options.log_id, |found| found.log),
             created: found.is_none(),
-            boot: BootEpoch(found.as_ref().map_or(0, |found| found.boot.0) + u64::from(!mutant!(M42))),
+            boot: BootEpoch(
+                found.as_ref().map_or(0, |found| found.boot.0) + u64::from(!mutant!(BootEpochNotIncremented)),
+            ),
             next_sequence: BatchSequence(1),
             groups: BTreeMap::new(),
             damage: Vec::new(),
@@ -188,13 +190,13 @@ impl<D: Disk> WalWriter<D> {
     /// Makes a batch durable that was read and may be in the system's cache only. To flush it is not
     /// enough: after a flush that failed, the next one succeeds without having written it.
     fn secure(&mut self, segment: SegmentNumber, batch: &Range<u64>) -> Result<(), OpenError> {
-        if mutant!(M66) {
+        if mutant!(RecoveryTrustsPageCache) {
             return Ok(());
         }
         let name = segment_name(segment);
         let mut bytes = vec![0; usize::try_from(batch.end - batch.start).expect("it was in memory just now")];
         let mut secured = self.disk.read_at(&name, batch.start, &mut bytes);
-        if secured.is_ok() && !mutant!(M67) {
+        if secured.is_ok() && !mutant!(RecoverySyncsWithoutRewrite) {
             secured = self.disk.write_at(&name, batch.start, &bytes);
         }
         self.counters.syncs += 1;
@@ -251,7 +253,7 @@ impl<D: Disk> WalWriter<D> {
         }
         let writes = &*self.with_successors(writes)?;
         let size = size_of(writes);
-        let reserved = if mutant!(M281) { 0 } else { size.mirror_bytes };
+        let reserved = if mutant!(SegmentFitIgnoresMirrors) { 0 } else { size.mirror_bytes };
         if self.segment.tail + size.bytes > self.segment.mirror_low.saturating_sub(reserved) {
             self.roll(size.bytes + size.mirror_bytes)?;
         }
@@ -384,11 +386,11 @@ impl<D: Disk> WalWriter<D> {
         // Anywhere else the mark would be another block to flush.
         self.buffers.batch.extend_from_slice(&segment.last_mark.encode(end, &segment.seal));
         let mut written = self.disk.write_at(name, segment.tail, &self.buffers.batch);
-        if written.is_ok() && !self.buffers.mirrors.is_empty() && !mutant!(M170) {
+        if written.is_ok() && !self.buffers.mirrors.is_empty() && !mutant!(HardStateMirrorNotWritten) {
             written = self.disk.write_at(name, mirror_low, &self.buffers.mirrors);
         }
         written.map_err(|error| self.poison_write(&error))?;
-        if !mutant!(M40) {
+        if !mutant!(WalAckBeforeFsync) {
             self.sync()?;
         }
         self.segment.tail = end;
@@ -397,7 +399,7 @@ impl<D: Disk> WalWriter<D> {
         self.next = self.next.next();
         self.counters.batches += 1;
         self.counters.bytes += (self.buffers.batch.len() + self.buffers.mirrors.len()) as u64;
-        if !mutant!(M282) {
+        if !mutant!(FlushMarkOnlyAtRotation) {
             self.note_flushed();
         }
         Ok(())
@@ -417,7 +419,7 @@ impl<D: Disk> WalWriter<D> {
     fn sync(&mut self) -> Result<(), WriteError> {
         self.counters.syncs += 1;
         let mut synced = self.disk.sync_data(&self.segment.name);
-        if mutant!(M41) && synced.is_err() {
+        if mutant!(FailedFsyncRetried) && synced.is_err() {
             synced = self.disk.sync_data(&self.segment.name);
         }
         synced.map_err(|_| self.poison(WriteFault::SyncFailed))

@@ -51,7 +51,7 @@ impl Source for LayoutSource {
             if let Some(epoch) = seal {
                 let close = |partition| self.close_sealed(partition, epoch, timestamp);
                 try_join_all(Vec::from_iter(manager.router.partitions().map(close))).await?;
-            } else if !mutant!(M468) {
+            } else if !mutant!(ArchiverSkipsTimestampClose) {
                 // This read waits for all locks.
                 let mut reader = manager.reader_at(&manager.internal_activity(), timestamp);
                 reader.core.ask(reader.core.everywhere(ReadOp::History(HistoryQuery::Earliest))).await?;

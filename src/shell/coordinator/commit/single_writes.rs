@@ -237,7 +237,7 @@ impl Transaction {
             for ((place, breach), subject) in places.iter().zip(breaches).zip(subjects) {
                 let second = || {
                     unique(&constraint, subject)
-                        .is_some_and(|values| !taken.insert(values) && !mutant!(M268))
+                        .is_some_and(|values| !taken.insert(values) && !mutant!(UniqueCheckSkipsOwnBatch))
                         .then(conflict)
                 };
                 refusals[*place] = refusals[*place].take().or(breach).or_else(second);

@@ -76,7 +76,11 @@ impl Transaction {
         if !self.core.refresh(manager.fresh_snapshot(manager.router.deadline()).await?).await? {
             manager.router.handle.shared.metrics.conflicts.inc();
             self.report_conflict_with(|| {
-                if mutant!(M385) { self.core.footprint(None, |_| true) } else { footprint }
+                if mutant!(ConflictReportOmitsWrites) {
+                    self.core.footprint(None, |_| true)
+                } else {
+                    footprint
+                }
             });
             return Err(conflict());
         }

@@ -142,7 +142,7 @@ impl Databases {
         ] {
             state.registers.set(register, value);
         }
-        state.reserved = if mutant!(M448) { 1 } else { state.reserved.max(1) };
+        state.reserved = if mutant!(BranchOracleStartsTooLow) { 1 } else { state.reserved.max(1) };
         if state.encode().len() > OPERATION_BYTES_MAX - 1024 {
             return Err(ClusterError::new(
                 ErrorCode::TooLarge,

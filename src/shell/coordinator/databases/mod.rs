@@ -187,7 +187,7 @@ impl Databases {
                 return Ok(manager);
             }
             // The database or the role may be new.
-            if !mutant!(M443)
+            if !mutant!(UnknownNameSkipsCatchUp)
                 && let Err(error) = Box::pin(self.catch_up()).await
                 && self.default.router.handle.shared.level() >= FeatureLevel::COMMIT_IDS
             {
@@ -229,7 +229,9 @@ impl Databases {
     }
 
     fn is_visible(&self, id: DatabaseId, login: &Login) -> bool {
-        id.is_default() || mutant!(M458) || self.resources.users.allows_in(id, login, Some(Role::Reader))
+        id.is_default()
+            || mutant!(ForeignDatabasesVisible)
+            || self.resources.users.allows_in(id, login, Some(Role::Reader))
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {

@@ -134,6 +134,6 @@ impl TransactionManager {
                 )
                 .await?;
         }
-        Ok(mutant!(M444))
+        Ok(mutant!(GcIgnoresCopyPin))
     }
 }

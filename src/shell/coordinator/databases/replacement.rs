@@ -156,7 +156,11 @@ impl Databases {
             let checking = async {
                 let (manager, copy) = (self.for_peer(layout)?, self.for_peer(successor.home())?);
                 manager.seal(epoch, ALL_SNAPSHOTS).await?;
-                if mutant!(M473) { Ok(None) } else { manager.later_writes(Timestamp(since), &copy).await }
+                if mutant!(ReplacementSkipsWriteCheck) {
+                    Ok(None)
+                } else {
+                    manager.later_writes(Timestamp(since), &copy).await
+                }
             };
             let late =
                 |_| ClusterError::Unavailable("checking the database for later writes took too long".into());

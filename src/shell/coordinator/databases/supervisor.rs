@@ -94,7 +94,7 @@ impl Databases {
         jobs.retain(|id, task| {
             task.as_ref().is_some_and(|task| !task.is_finished()) || directory.next_step(*id, now).is_some()
         });
-        if !self.default.router.routing.leads(GroupId::META) || mutant!(M442) {
+        if !self.default.router.routing.leads(GroupId::META) || mutant!(DatabaseJobNotResumed) {
             return;
         }
         for (id, database) in directory.all().filter(|(id, _)| directory.next_step(*id, now).is_some()) {

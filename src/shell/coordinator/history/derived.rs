@@ -58,7 +58,11 @@ impl TransactionManager {
         loop {
             databases.catch_up_if_used().await?;
             let mut derived = databases.directory().derived(id).into_iter();
-            let Some(next) = derived.find(|other| !mutant!(M474) && visited.insert(*other)) else { break };
+            let Some(next) =
+                derived.find(|other| !mutant!(ErasureSkipsDerivedDatabases) && visited.insert(*other))
+            else {
+                break;
+            };
             // A copy that began before the erasure may have read the entities.
             let is_settled =
                 |database: &Database| database.status == DatabaseStatus::Failed || !database.is_incomplete();

@@ -156,7 +156,7 @@ impl TransactionManager {
             // A client that ran the statement again might erase other entities.
             let message =
                 format!("The erasure has begun: to complete it, erase {named} again. {}", error.message);
-            if activity.is_erasing.load(Ordering::Relaxed) && !mutant!(M390) {
+            if activity.is_erasing.load(Ordering::Relaxed) && !mutant!(PartialErasureRetryable) {
                 Failure { code: UNKNOWN_OUTCOME, message }.into()
             } else {
                 error
@@ -331,7 +331,9 @@ impl Transaction {
         let outside = || {
             refusal("db.erase cannot be rolled back: run it as a statement of its own, outside a transaction")
         };
-        let is_unrehearsed = mutant!(M386) && self.core.is_autocommit() && self.effects().erasure.is_none();
+        let is_unrehearsed = mutant!(WritingStatementMayErase)
+            && self.core.is_autocommit()
+            && self.effects().erasure.is_none();
         if is_unrehearsed {
             self.effects().erasure = Some(Erasure::new(self.core.page_memory()));
         }

@@ -135,7 +135,7 @@ impl Transaction {
                     "the history has no change of {commit}: db.changes lists the commits"
                 )));
             }
-            Selection::Range(_) if commits.len() > 1 && !mutant!(M387) => {
+            Selection::Range(_) if commits.len() > 1 && !mutant!(RevertUndoesSharedTimestamp) => {
                 return Err(shared_timestamp(range.start, &commits));
             }
             _ => {}

@@ -104,7 +104,7 @@ impl TransactionManager {
         while !requests.is_empty() {
             let responses = reader.core.ask(requests.clone()).await?;
             for (request, response) in std::mem::take(&mut requests).into_iter().zip(responses) {
-                if !response.found.is_empty() && !mutant!(M393) {
+                if !response.found.is_empty() && !mutant!(TombstonePurgeLeavesEdges) {
                     let entry = purge.edges_entry(&response.found, reader.core.timestamp());
                     is_done &= self.propose_history(request.partition, &entry).await? == Outcome::Done;
                 }

@@ -83,7 +83,7 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
                     .oldest_held(now.0, retention.period.unwrap_or(u64::MAX))
                     .map(Timestamp)
                     // Any reader can create a graph, which must not keep the database above its quota.
-                    .filter(|_| !mutant!(M461) && !manager.database().is_over_quota());
+                    .filter(|_| !mutant!(NamedGraphSnapshotNotPinned) && !manager.database().is_over_quota());
                 let archived = manager
                     .databases()?
                     .archive

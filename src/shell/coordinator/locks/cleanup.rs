@@ -68,7 +68,7 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>, database: Arc<DatabaseSt
             }
             cleanups.insert(key, cleanup);
             database.touch();
-            if mutant!(M285) {
+            if mutant!(LockCleanupStopsAtFailure) {
                 break;
             }
         }

@@ -65,8 +65,9 @@ impl GraphCache {
         handle.spawn(async move {
             let mut watcher = watcher;
             let outdated = registers.wait_for(|registers| {
-                !super::decode(registers)
-                    .is_ok_and(|(catalog, now)| catalog.contains(id) && (now == erasure || mutant!(M463)))
+                !super::decode(registers).is_ok_and(|(catalog, now)| {
+                    catalog.contains(id) && (now == erasure || mutant!(CachedGraphOutlivesErasure))
+                })
             });
             tokio::select! {
                 biased;

@@ -108,7 +108,7 @@ impl ProcedureHost for Transaction {
     ) -> BoxFuture<'_, Result<SideTransaction, Error>> {
         Box::pin(async move {
             let mut side = match kind {
-                SideKind::Past(_) if mutant!(M462) => {
+                SideKind::Past(_) if mutant!(NamedGraphRebuiltFromPresent) => {
                     self.manager.reader_at(&self.activity, self.core.timestamp())
                 }
                 SideKind::Past(timestamp) => {

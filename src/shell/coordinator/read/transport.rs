@@ -242,7 +242,8 @@ impl ReadService {
         let group = Some(read.ask.partition.group())
             .filter(|_| read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))?;
         let replica = self.router.handle.hint(group)?;
-        let has_applied = replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(M353);
+        let has_applied =
+            replica.applied() >= read.admitted || read.admitted != CLOSED && mutant!(FollowerReadBeforeApply);
         (has_applied && !replica.leads() && self.router.routing.keeps_up(group)).then_some(replica)
     }
 
@@ -366,7 +367,10 @@ impl ReadService {
                     .hint(partition.group())
                     .filter(|hint| hint.fault().is_none() && (hint.leads() || replicas == Replicas::Any))
                 {
-                    Some(hint) if hint.applied() >= admitted || !hint.leads() && mutant!(M353) => {
+                    Some(hint)
+                        if hint.applied() >= admitted
+                            || !hint.leads() && mutant!(FollowerReadBeforeApply) =>
+                    {
                         Some(Ok(admitted))
                     }
                     Some(_) => {

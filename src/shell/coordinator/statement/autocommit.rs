@@ -150,7 +150,9 @@ impl TransactionManager {
                 first_retry.is_none_or(|since| since.elapsed() < REPEATING) && activity.may_repeat();
             match done {
                 Err(error) if error.code == CONFLICT && has_time => {}
-                Err(error) if mutant!(M255) && error.code == UNKNOWN_OUTCOME && has_time => activity.reopen(),
+                Err(error) if mutant!(UnknownCommitRetried) && error.code == UNKNOWN_OUTCOME && has_time => {
+                    activity.reopen()
+                }
                 done => return Ok((Rows::Buffered(done?), self.freshness_of_commit(activity))),
             }
         }

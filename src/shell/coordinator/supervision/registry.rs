@@ -222,7 +222,7 @@ impl TransactionManager {
                 .collect::<Vec<_>>()
         });
         let mut all: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
-        if !self.users.allows(login, Some(Role::Admin)) && !mutant!(M459) {
+        if !self.users.allows(login, Some(Role::Admin)) && !mutant!(ForeignStatementsVisible) {
             let name = login.name();
             all.retain(|info| !name.is_empty() && info.username == name);
         }

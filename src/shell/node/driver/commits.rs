@@ -89,7 +89,7 @@ impl<V: Send + 'static> Driver<V> {
             if let Some(state) = self.groups.get_mut(&group) {
                 state.committed = commit;
                 state.hint.set_replay_end(commit);
-                if !mutant!(M307) {
+                if !mutant!(RestartStallsLogPurge) {
                     self.applier.send(Job::Resume { group, applied: state.applied });
                 }
             }
@@ -107,7 +107,8 @@ impl<V: Send + 'static> Driver<V> {
             .filter(|(_, state)| state.fault().is_none())
         {
             let recorded = recorder.points.get(&group).map_or(Position::ZERO, |point| point.position);
-            let committed = if mutant!(M304) { state.committed.next() } else { state.committed };
+            let committed =
+                if mutant!(StoredCommitOffByOne) { state.committed.next() } else { state.committed };
             if committed > recorded.index
                 && let Some(term) = self.replicas.log().term_at(group, committed)
             {

@@ -177,7 +177,7 @@ impl<V: Send + 'static> Driver<V> {
 
     /// The state is durable up to these indexes.
     pub(super) fn compact(&mut self, reached: &[(GroupId, Index)]) {
-        if mutant!(M284) && reached.is_empty() {
+        if mutant!(EmptyRoundStopsCompaction) && reached.is_empty() {
             return;
         }
         self.housekeeping.persisting = false;

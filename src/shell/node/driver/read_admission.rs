@@ -89,7 +89,10 @@ impl<V: Send + 'static> Driver<V> {
 
     /// Handles the timestamp of a partition's leader. `None`: the allocation failed.
     pub(super) fn on_timestamp(&mut self, group: GroupId, term: Term, timestamp: Option<Timestamp>) {
-        let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(M258)) else { return };
+        let Some(led) = self.led(group).filter(|led| led.term == term || mutant!(OldTermTimestampAccepted))
+        else {
+            return;
+        };
         match timestamp {
             Some(timestamp) => {
                 probe::trace(Event::LeaderTimestamp { group, timestamp });
@@ -97,7 +100,7 @@ impl<V: Send + 'static> Driver<V> {
                 self.propose_nothing(group);
             }
             None => {
-                if !mutant!(M257) {
+                if !mutant!(LeaderTimestampNotRetried) {
                     led.is_asked = false;
                 }
                 self.poll_read_tracker(group);
@@ -140,7 +143,7 @@ impl<V: Send + 'static> Driver<V> {
             return None;
         }
         read_tracker.admit(timestamp);
-        if is_applied || mutant!(M256) {
+        if is_applied || mutant!(ReaderAdmittedBeforeApply) {
             return Some(Admission::Now(state.applied));
         }
         let (reader, admitted) = oneshot::channel();

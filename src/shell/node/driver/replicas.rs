@@ -85,7 +85,7 @@ impl<V: Send + 'static> Driver<V> {
         else {
             return;
         };
-        if self.forgotten.remove(&group) == Some(id) && !mutant!(M278) {
+        if self.forgotten.remove(&group) == Some(id) && !mutant!(LostReplicaRestartsEmpty) {
             self.hold(HeldGroup::empty(group, id), layout);
             let what = "this node lost its map of replicas, and with it what this one may have promised";
             return self.fail(group, &GroupFault::new(ErrorCode::DataDirDamaged, what));

@@ -18,7 +18,7 @@ use crate::{
 
 /// Whether another node can have a group's state, and send it.
 pub(super) fn can_refetch(meta: &MetaState, level: FeatureLevel, group: GroupId) -> bool {
-    !mutant!(M452)
+    !mutant!(LostStateNotRefetched)
         && level >= FeatureLevel::COMMIT_IDS
         && meta.map.group(group).is_some_and(|group| group.data_voters().count() > 1)
 }

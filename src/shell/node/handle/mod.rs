@@ -312,7 +312,9 @@ impl NodeHandle {
     /// its read index: this node may not have heard of a drop or a switch.
     pub fn is_sealed(&self, group: GroupId, snapshot: Option<Timestamp>) -> bool {
         let limit = self.hint(group).map_or(0, |hint| hint.seal_limit.load(Ordering::Acquire));
-        limit != u64::MAX && snapshot.is_none_or(|snapshot| snapshot.0 >= limit) && !mutant!(M441)
+        limit != u64::MAX
+            && snapshot.is_none_or(|snapshot| snapshot.0 >= limit)
+            && !mutant!(SealedPartitionServesReads)
     }
 
     /// The global ids of this node's replicas that are out of service, in all layouts but this one.

@@ -21,7 +21,9 @@ pub(super) fn note(
         && dialler.cluster_id != own.cluster_id
         && dialler.address.len() <= ADDRESS_BYTES_MAX
         && !dialler.address.contains(char::is_control);
-    if let Some(cluster) = ClusterId::from_hex(&dialler.cluster_id).filter(|_| is_claim && !mutant!(M471)) {
+    if let Some(cluster) =
+        ClusterId::from_hex(&dialler.cluster_id).filter(|_| is_claim && !mutant!(EmptiedNodeFoundsNewCluster))
+    {
         claims.send_if_modified(|claims| {
             claims.len() < CLAIMS_MAX && claims.insert(dialler.address.clone(), cluster) != Some(cluster)
         });

@@ -302,8 +302,9 @@ impl Reads {
         // The replica may still be loading, or the session may have seen a later layout. A strong read finds out.
         let is_usable = || {
             let applied = self.router.routing.applied(group).unwrap_or_default();
-            let is_open = !self.router.handle.is_sealed(group, None) || mutant!(M451);
-            is_open && (context.highest_index() < applied.0 + INDEX_GAP / 2 || mutant!(M447))
+            let is_open = !self.router.handle.is_sealed(group, None) || mutant!(LoadingReplicaServesReads);
+            is_open
+                && (context.highest_index() < applied.0 + INDEX_GAP / 2 || mutant!(SessionIgnoresLaterLayout))
         };
         match context.freshness {
             Freshness::Session(_) if is_usable() => {

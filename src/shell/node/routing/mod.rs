@@ -138,7 +138,7 @@ impl Router {
         }
         let (connected, mut others) = (self.peers.connected(), self.routing.replicas(group));
         others.retain(|peer| connected.contains(peer));
-        if connected.contains(&guess) || others.is_empty() || mutant!(M320) {
+        if connected.contains(&guess) || others.is_empty() || mutant!(RouteToDisconnectedNode) {
             return route;
         }
         Route::Peer(others[attempt as usize % others.len()])

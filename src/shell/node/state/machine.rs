@@ -123,7 +123,7 @@ pub(crate) fn remove<S: GraphStore>(store: &S, group: GroupId) -> Result<bool, S
         return Ok(false);
     }
     store.end_group(group)?;
-    Ok(!mutant!(M319))
+    Ok(!mutant!(ReplicaDeletionNotDurable))
 }
 
 /// Removes a group's state durably, while the node starts.

@@ -365,7 +365,7 @@ fn accept(path: &Path, group: GroupId, position: Position) -> Result<(), ImportE
         return Err(ImportError::Damaged(OTHER_POSITION));
     }
     fs::patiently(|| File::open(path))?.sync_all()?;
-    if let Some(dir) = path.parent().filter(|_| !mutant!(M305)) {
+    if let Some(dir) = path.parent().filter(|_| !mutant!(ReceivedSnapshotDirNotSynced)) {
         fs::patiently(|| File::open(dir))?.sync_all()?;
     }
     Ok(())

@@ -95,7 +95,7 @@ impl Account {
     /// Its highest role in a database.
     pub fn role_in(&self, database: DatabaseId) -> Option<Role> {
         let granted = self.grants.range((database, Role::Reader)..=(database, Role::Editor)).next_back();
-        let granted = if mutant!(M457) { self.grants.last() } else { granted };
+        let granted = if mutant!(RoleSpansAllDatabases) { self.grants.last() } else { granted };
         granted.map(|(_, role)| role).max(self.roles.last()).copied()
     }
 

@@ -29,7 +29,7 @@ pub enum DatabaseRef {
 
 impl DatabaseRef {
     pub fn name(name: &str) -> Self {
-        Self::Name(if mutant!(M455) { name.to_owned() } else { name.to_ascii_lowercase() })
+        Self::Name(if mutant!(DatabaseNameKeepsCase) { name.to_owned() } else { name.to_ascii_lowercase() })
     }
 
     pub fn parse(header: &str) -> Self {

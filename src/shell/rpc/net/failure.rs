@@ -33,7 +33,9 @@ pub fn from_status(status: &Status, address: &str) -> ClusterError {
         Code::FailedPrecondition => ClusterError::new(ErrorCode::Unavailable, what()),
         Code::DeadlineExceeded | Code::Cancelled => ClusterError::new(ErrorCode::UnknownOutcome, what()),
         // No node has sent a status that has a cause: HTTP/2 has ended the connection, as it does when a node stops.
-        Code::Internal if std::error::Error::source(status).is_some() && !mutant!(M318) => {
+        Code::Internal
+            if std::error::Error::source(status).is_some() && !mutant!(GracefulCloseReportedInternal) =>
+        {
             ClusterError::new(ErrorCode::Network, what())
         }
         Code::Internal | Code::DataLoss => ClusterError::new(ErrorCode::Internal, what()),

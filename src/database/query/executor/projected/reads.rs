@@ -81,7 +81,7 @@ impl ReadLog {
     }
 
     pub(super) fn scan(&self, scan: &Scan, step: Step<'_>) {
-        if !self.is_open(0, step) || scan.only_counts && mutant!(M347) {
+        if !self.is_open(0, step) || scan.only_counts && mutant!(CountReadNotRecorded) {
             return;
         }
         if scan.kind == EntityKind::Node {
@@ -141,7 +141,7 @@ impl ReadLog {
 
     /// The entities that a seek has found. A relationship vanishes with either of its nodes.
     pub(super) fn found(&self, scan: &Scan, ids: &[DenseId], step: Step<'_>) {
-        if scan.kind == EntityKind::Node || !self.is_open(0, step) || mutant!(M401) {
+        if scan.kind == EntityKind::Node || !self.is_open(0, step) || mutant!(EdgeSeekOmitsEndpoints) {
             return;
         }
         if !self.can_spend(2 * ids.len()) {
@@ -186,7 +186,7 @@ impl ReadLog {
         from.retain(|node| *node != NO_ID);
         from.sort_unstable();
         from.dedup();
-        let hops = if far == Far::Known || mutant!(M348) {
+        let hops = if far == Far::Known || mutant!(HopTargetNotRecorded) {
             Hops::default()
         } else {
             Hops::unlabelled(expand, projection)

@@ -159,7 +159,9 @@ impl Seeking {
     /// Records an ordered scan up to the last of the `passed` entries, or whole if it has ended.
     fn record_ordered_scan(&self, seek: &Seek, passed: usize, step: Step<'_>) {
         let (Some(index), [rest]) = (&seek.index, &self.ranges[..]) else { return };
-        let last = (passed > 0 && (!rest.is_empty() || mutant!(M398))).then(|| match index.order {
+        let last = (passed > 0 && (!rest.is_empty() || mutant!(ExhaustedScanOmitsTail))).then(|| match index
+            .order
+        {
             Some(IndexOrder::Descending) => (rest.end, Ordering::Less),
             _ => (rest.start - 1, Ordering::Greater),
         });

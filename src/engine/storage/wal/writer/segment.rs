@@ -75,15 +75,17 @@ impl<D: Disk> WalWriter<D> {
         })?;
 
         for (id, state) in self.groups.iter_mut() {
-            let entries =
-                rewrites.get(id).filter(|_| !mutant!(M280)).map_or(0, |entries| entries.len() as u64);
+            let entries = rewrites
+                .get(id)
+                .filter(|_| !mutant!(RewriteKeepsSequenceNumber))
+                .map_or(0, |entries| entries.len() as u64);
             state.chain = Chain(state.chain.0.wrapping_add(1 + entries));
         }
         for &(group, position, place) in &moved {
             let state = self.groups.get_mut(&group).expect("a group that was rewritten is there");
             state.index.locate(position, place);
         }
-        if !mutant!(M279) {
+        if !mutant!(MovedEntriesNotReported) {
             self.moved.extend(moved);
         }
         self.counters.records += u64::from(records);
@@ -96,10 +98,10 @@ impl<D: Disk> WalWriter<D> {
         self.note_flushed();
         // Whatever becomes of later notes, the loss of this segment is noticed. A note that cannot be flushed is an
         // older one after a power failure.
-        if !mutant!(M301) {
+        if !mutant!(FlushMarkNotSynced) {
             let _ = self.disk.sync_data(FLUSHED_FILE);
         }
-        if !mutant!(M302) {
+        if !mutant!(NewSegmentsNeverDeleted) {
             self.files.insert(number);
         }
         self.retire_old();
@@ -130,11 +132,11 @@ impl<D: Disk> WalWriter<D> {
         }
         self.counters.syncs += 1;
         let unsynced = |error| Begin::Failed(WriteFault::SyncFailed, error);
-        if !mutant!(M168) {
+        if !mutant!(SegmentRenamedBeforeFsync) {
             self.disk.sync_data(spare).map_err(unsynced)?;
         }
         self.disk.rename(spare, name).map_err(unsynced)?;
-        if mutant!(M48) {
+        if mutant!(SegmentDirectoryNotSynced) {
             return Ok(());
         }
         self.disk.sync_dir().map_err(unsynced)
@@ -183,7 +185,7 @@ impl<D: Disk> WalWriter<D> {
         rewrites: &BTreeMap<GroupId, Vec<Entry>>,
     ) -> SegmentNumber {
         let kept = self.groups.iter().filter(|(group, _)| !rewrites.contains_key(group));
-        let kept = kept.filter(|_| !mutant!(M49));
+        let kept = kept.filter(|_| !mutant!(RotationDropsLiveSegments));
         let oldest = kept.filter_map(|(_, state)| state.index.oldest_segment()).min().unwrap_or(number);
         match self.witnesses {
             // A damaged segment is needed, and so is what made up for the damage.
@@ -212,7 +214,10 @@ pub(super) enum Begin {
 
 fn checkpoint_of(state: &GroupState, entries_follow: bool) -> Checkpoint {
     Checkpoint {
-        hard_state: HardState { vote: state.hard_state.vote.filter(|_| !mutant!(M47)), ..state.hard_state },
+        hard_state: HardState {
+            vote: state.hard_state.vote.filter(|_| !mutant!(SegmentRotationForgetsVote)),
+            ..state.hard_state
+        },
         start: state.start.clone(),
         entries_follow,
         damage: state.damage.map(Damage::to_words),
@@ -228,7 +233,9 @@ fn write_checkpoint(
 ) -> (u32, Vec<(GroupId, Position, Place)>) {
     let mut builder = BatchBuilder::new(to, buffers);
     let mut moved = Vec::new();
-    for (&group, state) in groups.iter().filter(|(_, state)| !mutant!(M169) || !state.index.is_empty()) {
+    for (&group, state) in
+        groups.iter().filter(|(_, state)| !mutant!(RotationOmitsEmptyGroups) || !state.index.is_empty())
+    {
         let entries = rewrites.get(&group);
         let mut link = Link { group, chain: state.chain.next(), first: false };
         let payload = checkpoint_of(state, entries.is_some()).encode();

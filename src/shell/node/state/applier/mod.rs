@@ -352,14 +352,14 @@ impl<S: GraphStore> Applier<S> {
 
     async fn import(&mut self, group: GroupId, position: Position, file: &Path) -> Result<(), ImportError> {
         super::snapshots::import(&self.store, group, position, file)?;
-        if !mutant!(M276) {
+        if !mutant!(SnapshotDeletedBeforeFlush) {
             self.persist().await?;
         }
         Ok(fs::remove_file(file)?)
     }
 
     async fn install(&mut self, group: GroupId, position: Position, file: &Path) {
-        if !mutant!(M277) {
+        if !mutant!(InstallKeepsOldStateMachine) {
             self.machines.remove(&group);
         }
         self.failed.remove(&group);
@@ -414,7 +414,7 @@ impl<S: GraphStore> Applier<S> {
         self.marks.push_back((progress.committed, reached));
         let mut durable = Vec::new();
         while let Some((_, reached)) =
-            self.marks.pop_front_if(|(mark, _)| *mark <= progress.durable || mutant!(M303))
+            self.marks.pop_front_if(|(mark, _)| *mark <= progress.durable || mutant!(PurgeBeforeStoreFlush))
         {
             durable = reached;
         }

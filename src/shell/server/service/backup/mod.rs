@@ -93,7 +93,7 @@ impl Services {
             }
             None
         });
-        let other = (kotoba_base::mutant!(M460) && database.id.is_default())
+        let other = (kotoba_base::mutant!(BackupReadsWrongDatabase) && database.id.is_default())
             .then(|| self.others().values().last().cloned())
             .flatten();
         let reads = &other.as_ref().map_or(router, |other| &other.router).reads;
