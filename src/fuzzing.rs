@@ -54,7 +54,7 @@ pub fn decode_frame(frame: v1::PeerFrame) -> (PeerFrame, usize) {
     let reports = reports.into_iter().flatten();
     let members = reports.map(|report| (report.group, report.voters, report.learners)).collect();
     let (inbound, errors) =
-        wire::frame_from_wire(frame.life, frame.messages, &frame.beats, &frame.beat_replies);
+        wire::frame_from_wire(frame.life, frame.messages, &frame.heartbeats, &frame.heartbeat_replies);
     let messages = inbound.messages.into_iter().map(|inbound| {
         let GroupMessage { group, message } = inbound.message;
         let (entries, chunk) = match inbound.payload {
@@ -66,13 +66,13 @@ pub fn decode_frame(frame: v1::PeerFrame) -> (PeerFrame, usize) {
         PeerMessage { group, message, entries, chunk }
     });
     let pulse = inbound.pulse.unwrap_or_default();
-    let beats = pulse.messages.into_iter().map(|GroupMessage { group, message }| PeerMessage {
+    let heartbeats = pulse.messages.into_iter().map(|GroupMessage { group, message }| PeerMessage {
         group,
         message,
         entries: Vec::new(),
         chunk: None,
     });
-    let frame = PeerFrame { messages: messages.chain(beats).collect(), life: pulse.boot, members };
+    let frame = PeerFrame { messages: messages.chain(heartbeats).collect(), life: pulse.boot, members };
     (frame, errors.len() + refused.len())
 }
 
@@ -83,7 +83,7 @@ pub fn encode_frame(PeerFrame { messages, life, members }: &PeerFrame) -> v1::Pe
     let reports = members.iter().cloned();
     let reports = reports.map(|(group, voters, learners)| GroupMembers { group, voters, learners });
     frame.group_members = wire::members_to_wire(&reports.collect::<Vec<_>>());
-    let mut beats = Vec::new();
+    let mut heartbeats = Vec::new();
     for PeerMessage { group, message, entries, chunk } in messages {
         match &message.body {
             Body::Append(_) => {
@@ -97,22 +97,22 @@ pub fn encode_frame(PeerFrame { messages, life, members }: &PeerFrame) -> v1::Pe
                 let data = chunk.clone().expect("a chunk has bytes");
                 frame.messages.push(wire::chunk_to_wire(*group, message, data));
             }
-            Body::Beat(_) | Body::BeatReply(_) => {
-                beats.push(GroupMessage { group: *group, message: message.clone() });
+            Body::Heartbeat(_) | Body::HeartbeatReply(_) => {
+                heartbeats.push(GroupMessage { group: *group, message: message.clone() });
             }
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
             | Body::LogStart(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
             | Body::TimeoutNow(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_) => {
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_) => {
                 frame.messages.extend(wire::message_to_wire(*group, message));
             }
         }
     }
-    (frame.beats, frame.beat_replies) = wire::beats_to_wire(&beats);
+    (frame.heartbeats, frame.heartbeat_replies) = wire::heartbeats_to_wire(&heartbeats);
     frame
 }

@@ -35,7 +35,7 @@ pub struct Profile {
     /// How long a leader without work is silent at most.
     pub hibernation: Option<Duration>,
     /// How much longer every second host waits for a leader.
-    pub hesitation: Duration,
+    pub election_delay: Duration,
     /// Payload bytes kept for followers that are behind.
     pub retained_bytes: u64,
     /// Bounds of every replica.
@@ -334,7 +334,7 @@ impl Profile {
             heartbeat: millis(pick(&[50, 50, 100])),
             election: millis(pick(&[300, 300, 600, 200])),
             hibernation: Some(pick(&[0, 1_000, 60_000])).filter(|&most| most > 0).map(millis),
-            hesitation: millis(pick(&[0, 0, 200, 5_000])),
+            election_delay: millis(pick(&[0, 0, 200, 5_000])),
             retained_bytes: pick(&[1 << 20, 0, 0, 300, 10_000]),
             limits: draw_limits(&mut pick),
             cache_bytes: pick(&[1 << 20, 1 << 20, 0, 2_000]),

@@ -99,27 +99,27 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum MessageKind {
     /// A vote is asked for.
-    VoteAsk,
+    RequestVote,
     /// A vote is given or refused.
-    VoteReply,
+    RequestVoteReply,
     /// A log is extended.
     Append,
     /// An append is answered.
     AppendReply,
     /// A leader is alive.
-    Beat,
+    Heartbeat,
     /// A heartbeat is answered.
-    BeatReply,
+    HeartbeatReply,
     /// A part of a snapshot.
     SnapshotChunk,
     /// A part of a snapshot is answered.
     SnapshotReply,
     /// A follower wants to read.
-    ReadAsk,
+    ReadIndex,
     /// A follower is told at which index.
-    ReadReply,
+    ReadIndexReply,
     /// Heartbeats and answers to heartbeats of several groups.
-    Beats,
+    Heartbeats,
     /// A leader wants another to take over.
     TimeoutNow,
 }
@@ -140,10 +140,10 @@ impl MessageKind {
     #[must_use]
     pub const fn weight(self) -> Weight {
         match self {
-            Self::Beat | Self::BeatReply | Self::Beats => Weight::Light,
-            Self::Append | Self::AppendReply | Self::ReadAsk | Self::ReadReply => Weight::Usual,
-            Self::VoteAsk
-            | Self::VoteReply
+            Self::Heartbeat | Self::HeartbeatReply | Self::Heartbeats => Weight::Light,
+            Self::Append | Self::AppendReply | Self::ReadIndex | Self::ReadIndexReply => Weight::Usual,
+            Self::RequestVote
+            | Self::RequestVoteReply
             | Self::SnapshotChunk
             | Self::SnapshotReply
             | Self::TimeoutNow => Weight::Heavy,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kotoba_db_cluster::raft::{
-    Append, AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, BootEpoch, BuiltSnapshot,
-    CampaignReason, Configuration, Configurations, Delegate, EntryRange, Index, Input, Instant, Message, Now,
-    Output, Position, Promise, Question, ReadAsk, ReadId, ReadMode, ReadReply, ReplicaId, RoleKind, Round,
-    SnapshotChunk, SnapshotDescriptor, SnapshotId, SnapshotMeta, SnapshotReply, Term, TermRuns, TimeoutNow,
-    VoteAsk, VoteReply, WriteToken,
+    Append, AppendOutcome, AppendReply, Body, BootEpoch, BuiltSnapshot, CampaignReason, Configuration,
+    Configurations, Delegate, EntryRange, Heartbeat, HeartbeatReply, Index, Input, Instant, Message, Now,
+    Output, Position, Promise, ReadId, ReadIndex, ReadIndexId, ReadIndexReply, ReadMode, ReplicaId,
+    RequestVote, RequestVoteReply, RoleKind, Round, SnapshotChunk, SnapshotDescriptor, SnapshotId,
+    SnapshotMeta, SnapshotReply, Term, TermRuns, TimeoutNow, VoteKind, WriteToken,
 };
 use proptest::prelude::*;
 
@@ -102,24 +102,24 @@ fn chunk() -> impl Strategy<Value = Body> {
     )
 }
 
-fn question(boot: u64, number: u64) -> Question {
-    Question { boot: BootEpoch(boot), number }
+fn question(boot: u64, number: u64) -> ReadIndexId {
+    ReadIndexId { boot: BootEpoch(boot), number }
 }
 
 fn body() -> impl Strategy<Value = (Body, Vec<Payload>)> {
-    let ballot = prop_oneof![Just(Ballot::Pre), Just(Ballot::Real)];
+    let ballot = prop_oneof![Just(VoteKind::PreVote), Just(VoteKind::Vote)];
     let small = (ballot, number(), position(), any::<bool>(), number(), number(), 0..10u8).prop_map(
         |(ballot, term, position, granted, a, b, kind)| {
             let (campaign_term, index) = (Term(term), Index(a));
             let verified = granted.then_some(Index(b));
             match kind {
-                0 => Body::VoteAsk(VoteAsk {
+                0 => Body::RequestVote(RequestVote {
                     ballot,
                     campaign_term,
                     last: position,
                     reason: if granted { CampaignReason::LeaderLost } else { CampaignReason::Transfer },
                 }),
-                1 => Body::VoteReply(VoteReply { ballot, campaign_term, granted }),
+                1 => Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term, granted }),
                 2 => Body::AppendReply(AppendReply {
                     outcome: AppendOutcome::Accepted(index),
                     round: Round(b),
@@ -128,16 +128,16 @@ fn body() -> impl Strategy<Value = (Body, Vec<Payload>)> {
                     outcome: AppendOutcome::Rejected { prev: index, hint: position },
                     round: Round(b),
                 }),
-                4 => Body::Beat(Beat {
+                4 => Body::Heartbeat(Heartbeat {
                     commit: index,
                     round: Round(b),
                     sent: Index(term),
                     silence: Duration::from_nanos(b),
                     promise: Promise::from_millis(b as u32),
                 }),
-                5 => Body::BeatReply(BeatReply { round: Round(a), verified, promised: granted }),
-                6 => Body::ReadAsk(ReadAsk { question: question(a, b), mode: ReadMode::Lease }),
-                7 => Body::ReadReply(ReadReply { question: question(a, b), index: verified }),
+                5 => Body::HeartbeatReply(HeartbeatReply { round: Round(a), verified, promised: granted }),
+                6 => Body::ReadIndex(ReadIndex { question: question(a, b), mode: ReadMode::Lease }),
+                7 => Body::ReadIndexReply(ReadIndexReply { question: question(a, b), index: verified }),
                 8 => Body::TimeoutNow(TimeoutNow { last: position }),
                 _ => Body::SnapshotReply(SnapshotReply { position, next_offset: a }),
             }
@@ -164,8 +164,8 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let hear = (1..6u64, number(), body()).prop_map(|(from, term, (mut body, payloads))| {
         // Well formed more often than chance would have it.
-        if let (Body::VoteAsk(ask), true) = (&mut body, term < 12) {
-            ask.campaign_term = if ask.ballot == Ballot::Pre { Term(term + 1) } else { Term(term) };
+        if let (Body::RequestVote(ask), true) = (&mut body, term < 12) {
+            ask.campaign_term = if ask.ballot == VoteKind::PreVote { Term(term + 1) } else { Term(term) };
         }
         Step::Hear { from, term, body, payloads }
     });
@@ -304,15 +304,15 @@ fn victim_of(role: RoleKind, witnesses: &[ReplicaId]) -> Victim {
     let mut victim = Victim { shell, now: 2_000, arrived: Vec::new(), roles: Vec::new() };
     if role != RoleKind::Follower {
         victim.input(Input::Campaign);
-        for ballot in [Ballot::Pre, Ballot::Real] {
+        for ballot in [VoteKind::PreVote, VoteKind::Vote] {
             victim.write_all();
-            if ballot == Ballot::Real && role != RoleKind::Leader {
+            if ballot == VoteKind::Vote && role != RoleKind::Leader {
                 break;
             }
             let term = victim.shell.replica().status().role.term;
             let campaign_term = Term(2);
-            let reply = VoteReply { ballot, campaign_term, granted: true };
-            let (from, body) = (ReplicaId(2), Body::VoteReply(reply));
+            let reply = RequestVoteReply { ballot, campaign_term, granted: true };
+            let (from, body) = (ReplicaId(2), Body::RequestVoteReply(reply));
             victim.step(Step::Hear { from: from.0, term: term.0, body, payloads: Vec::new() });
         }
     }
@@ -382,16 +382,16 @@ fn votes_that_come_before_they_are_asked_for_count_nothing() {
     victim.input(Input::Campaign);
     let vote = |victim: &mut Victim, from: u64, ballot| {
         let term = victim.shell.replica().status().role.term.0;
-        let body = Body::VoteReply(VoteReply { ballot, campaign_term: Term(2), granted: true });
+        let body = Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term: Term(2), granted: true });
         victim.step(Step::Hear { from, term, body, payloads: Vec::new() });
         victim.shell.replica().status().role.role
     };
-    assert_eq!(vote(&mut victim, 2, Ballot::Pre), RoleKind::Candidate);
-    assert_eq!(vote(&mut victim, 2, Ballot::Real), RoleKind::Candidate);
-    assert_eq!(vote(&mut victim, 3, Ballot::Real), RoleKind::Candidate);
+    assert_eq!(vote(&mut victim, 2, VoteKind::PreVote), RoleKind::Candidate);
+    assert_eq!(vote(&mut victim, 2, VoteKind::Vote), RoleKind::Candidate);
+    assert_eq!(vote(&mut victim, 3, VoteKind::Vote), RoleKind::Candidate);
     victim.write_all();
     assert_eq!(victim.shell.replica().status().role.role, RoleKind::Candidate);
-    assert_eq!(vote(&mut victim, 3, Ballot::Real), RoleKind::Leader);
+    assert_eq!(vote(&mut victim, 3, VoteKind::Vote), RoleKind::Leader);
 }
 
 /// One message near the end of all terms would leave none in which anybody could be elected.
@@ -408,10 +408,10 @@ fn a_term_far_ahead_is_met_in_steps() {
         assert_eq!((role.role, role.term), (RoleKind::Follower, Term(2 + (steps << 32))));
     }
     victim.input(Input::Campaign);
-    for ballot in [Ballot::Pre, Ballot::Real] {
+    for ballot in [VoteKind::PreVote, VoteKind::Vote] {
         let term = victim.shell.replica().status().role.term.0;
         let campaign_term = Term(2 + (3 << 32) + 1);
-        let body = Body::VoteReply(VoteReply { ballot, campaign_term, granted: true });
+        let body = Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term, granted: true });
         victim.step(Step::Hear { from: 3, term, body, payloads: Vec::new() });
         victim.write_all();
     }

@@ -9,10 +9,10 @@ use crate::shell::Shell;
 const HESITATION: Duration = Duration::from_millis(400);
 
 /// The moments at which a replica that nobody answers stands for election, in a group of three.
-fn stands(hesitation: Duration) -> Vec<Duration> {
+fn stands(election_delay: Duration) -> Vec<Duration> {
     let voters = Configuration::of_voters((1..=3).map(ReplicaId)).expect("voters make a group");
     let mut shell = Shell::genesis(ReplicaId(1), 7, voters);
-    shell.timing.hesitation = hesitation;
+    shell.timing.election_delay = election_delay;
     shell.start(Now::default()).expect("a new group's member starts");
     let mut moments = Vec::new();
     for _ in 0..6 {

@@ -98,10 +98,12 @@ async fn a_node_with_a_certificate_joins_and_leaves_and_one_without_does_neither
 
     let options = ClientOptions { tls: Some(tls("client")), ..ClientOptions::default() };
     let client = Client::connect(peers.to_vec(), options).await.expect("an address");
-    let refused =
-        client.assign_duty("b", v1::Duty::Leave, 0).await.expect_err("one copy of three would be left");
+    let refused = client
+        .assign_duty("b", v1::MemberRole::Leaving, 0)
+        .await
+        .expect_err("one copy of three would be left");
     assert_eq!(refused.code(), ErrorCode::MembersRefused, "{refused}");
-    client.assign_duty("b", v1::Duty::Leave, 1).await.expect("one copy is enough");
+    client.assign_duty("b", v1::MemberRole::Leaving, 1).await.expect("one copy is enough");
     until(&mut events, ClusterEvent::NodeLeft("b".into())).await;
     until_balanced(&partitioning, &[("a", 8), ("b", 0)]).await;
     timeout(WAIT_TIMEOUT, second.until_ended()).await.expect("it hears of it");

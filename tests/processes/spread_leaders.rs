@@ -55,11 +55,11 @@ async fn a_node_that_comes_back_leads_again_what_it_should() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_hesitates_leads_nothing_while_others_can() {
+async fn a_node_with_an_election_delay_leads_nothing_while_others_can() {
     let mut cluster = Cluster::prepare(3, PARTITIONS);
     for node in 0..3 {
-        let hesitation = if node == 0 { "hesitation = \"300ms\"\n" } else { "" };
-        cluster.launch_with_settings(node, &format!("{SETTINGS}{hesitation}"));
+        let election_delay = if node == 0 { "election_delay = \"300ms\"\n" } else { "" };
+        cluster.launch_with_settings(node, &format!("{SETTINGS}{election_delay}"));
     }
     cluster.until_serving().await;
     let rightful = cluster.rightful_leaders().await;
@@ -67,6 +67,6 @@ async fn a_node_that_hesitates_leads_nothing_while_others_can() {
     assert!(rightful.values().any(|by| *by == hesitant), "the map would have it lead some");
     let by_others =
         |leaders: &Leaders| leaders.len() == rightful.len() && !leaders.values().any(|by| *by == hesitant);
-    cluster.until_leaders("leader that does not hesitate", by_others).await;
+    cluster.until_leaders("leader without an election delay", by_others).await;
     cluster.finish();
 }

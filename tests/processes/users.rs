@@ -34,7 +34,7 @@ async fn once_there_are_users_only_they_are_served() {
     cluster.command(&["user", "add", "ann", "--new-password-file", &file]).await.success();
 
     cluster.command(&["node", "create", "a=1"]).await.refused(1, "KDB-0048");
-    let announced = nobody.announce("other", "127.0.0.1:1", v1::Duty::default()).await;
+    let announced = nobody.announce("other", "127.0.0.1:1", v1::MemberRole::default()).await;
     assert_eq!(announced.unwrap_err().code(), ErrorCode::Unauthenticated);
     assert!(stream.run("RETURN 1", &Parameters::new()).await.and(stream.next().await).is_err());
     assert!(driver.run("RETURN 1", &[]).unwrap_err().contains("AuthorizationExpired"));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kotoba_db_cluster::raft::{
-    AppendOutcome, Ballot, Body, Index, Message, Output, Position, ReadId, ReplicaId, RoleKind, Term,
+    AppendOutcome, Body, Index, Message, Output, Position, ReadId, ReplicaId, RoleKind, Term, VoteKind,
 };
 
 use super::shell::{Entry, Payload, Shell};
@@ -155,7 +155,7 @@ impl Checks {
         let (disk, term) = (&shell.disk, message.term);
         assert_eq!(message.from, shell.id);
         match &message.body {
-            Body::VoteReply(reply) if reply.ballot == Ballot::Real && reply.granted => {
+            Body::RequestVoteReply(reply) if reply.ballot == VoteKind::Vote && reply.granted => {
                 assert_eq!(
                     disk.hard_state.term, term,
                     "a vote of {} is durable before it is given",
@@ -165,7 +165,7 @@ impl Checks {
                 let first = *self.votes.entry((shell.id, term)).or_insert(message.to);
                 assert_eq!(first, message.to, "Election Safety: {} votes twice in {term}", shell.id);
             }
-            Body::VoteAsk(ask) if ask.ballot == Ballot::Real => {
+            Body::RequestVote(ask) if ask.ballot == VoteKind::Vote => {
                 assert_eq!(disk.hard_state.term, term, "a candidate's term is durable before it asks");
                 assert_eq!(disk.hard_state.vote, Some(shell.id), "a candidate votes for itself");
                 assert_eq!(disk.last(), ask.last, "a candidate is what it claims");
@@ -179,22 +179,22 @@ impl Checks {
                     *last = index.max(*last);
                 }
             }
-            Body::BeatReply(reply) if reply.promised => {
+            Body::HeartbeatReply(reply) if reply.promised => {
                 assert!(disk.hard_state.promise.is_some(), "a promise is durable before it is given");
             }
-            Body::Append(_) | Body::Beat(_) | Body::TimeoutNow(_) => {
+            Body::Append(_) | Body::Heartbeat(_) | Body::TimeoutNow(_) => {
                 let leader = *self.leaders.entry(term).or_insert(shell.id);
                 assert_eq!(leader, shell.id, "Election Safety: {term} has two leaders");
             }
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
-            | Body::BeatReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotChunk(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
             | Body::LogStart(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_) => {}
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_) => {}
         }
     }
 

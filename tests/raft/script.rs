@@ -10,7 +10,7 @@
 //! | `deliver [from=A] [to=B] [max=N]` | messages in flight arrive, oldest first; answers stay in flight |
 //! | `drop`, `duplicate` with the same choice | messages in flight are lost, or there twice |
 //! | `settle` | delivers until nothing is in flight, without showing messages |
-//! | `beats 1 N` | N times the leader's deadline, and a `settle` |
+//! | `heartbeats 1 N` | N times the leader's deadline, and a `settle` |
 //! | `partition 1`, `heal` | replicas named are cut off from the others; nobody is |
 //! | `propose 1 [count=N] [bytes=B]`, `read 1 [lease]`, `add 1 4`, `witness 1 4`, `lone 1 on\|off`, `promote 1 4`, `remove 1 3`, `set 1 voters=1,4 [learners=5]` | requests to replica 1 |
 //! | `transfer 1 [to=3]` | leader 1 is to hand leadership over |
@@ -30,10 +30,10 @@ use std::{
 };
 
 use kotoba_db_cluster::raft::{
-    AppendOutcome, Ballot, Body, BootEpoch, CampaignReason, Configuration, ConfigurationChange, Delegate,
+    AppendOutcome, Body, BootEpoch, CampaignReason, Configuration, ConfigurationChange, Delegate,
     EntrySource, HardState, Index, Input, Instant, LeaseKind, LeaseTerms, Message, Now, Output, PayloadId,
-    Position, Promise, Question, ReadId, ReadMode, ReplicaId, RoleKind, SnapshotChunk, SnapshotId, Term,
-    WallInterval, WriteFault, WritePlan, WriteToken,
+    Position, Promise, ReadId, ReadIndexId, ReadMode, ReplicaId, RoleKind, SnapshotChunk, SnapshotId, Term,
+    VoteKind, WallInterval, WriteFault, WritePlan, WriteToken,
 };
 
 use super::shell::{Payload, Shell, Wire};
@@ -143,7 +143,7 @@ impl Script {
             }
             "hold" if command.words.len() > 1 => drop(self.held_chunks.insert(command.id(0), Vec::new())),
             "hold" => drop(self.held.insert(command.id(0))),
-            "beats" => {
+            "heartbeats" => {
                 self.quiet = true;
                 for _ in 0..command.word(1) {
                     self.tick(command.id(0));
@@ -244,7 +244,7 @@ impl Script {
             let kind = if log { LeaseKind::Log } else { LeaseKind::Promises };
             shell.timing.hibernation = command.key("rest").map(Duration::from_millis);
             if command.ids("low").contains(&id) {
-                shell.timing.hesitation = shell.timing.election;
+                shell.timing.election_delay = shell.timing.election;
             }
             shell.timing.lease = promise.map(|promise| LeaseTerms { promise, drift_ppm, kind });
             self.shells.insert(id, shell);
@@ -535,18 +535,18 @@ fn describe_write(plan: &WritePlan) -> String {
     parts.join(", ")
 }
 
-fn question(question: Question) -> String {
+fn question(question: ReadIndexId) -> String {
     format!("{}.{}", question.boot.0, question.number)
 }
 
 fn describe(message: &Message) -> String {
     let Message { from, to, term, body } = message;
-    let ballot = |ballot: Ballot| match ballot {
-        Ballot::Pre => "pre-vote",
-        Ballot::Real => "vote",
+    let ballot = |ballot: VoteKind| match ballot {
+        VoteKind::PreVote => "pre-vote",
+        VoteKind::Vote => "vote",
     };
     let body = match body {
-        Body::VoteAsk(ask) => {
+        Body::RequestVote(ask) => {
             let reason = match ask.reason {
                 CampaignReason::LeaderLost => "",
                 CampaignReason::Transfer => " by the leader's wish",
@@ -554,7 +554,7 @@ fn describe(message: &Message) -> String {
             format!("{}? for {} last {}{reason}", ballot(ask.ballot), ask.campaign_term, ask.last)
         }
         Body::TimeoutNow(ask) => format!("take over from {}", ask.last),
-        Body::VoteReply(reply) => {
+        Body::RequestVoteReply(reply) => {
             let answer = if reply.granted { "yes" } else { "no" };
             format!("{} {answer} for {}", ballot(reply.ballot), reply.campaign_term)
         }
@@ -570,12 +570,15 @@ fn describe(message: &Message) -> String {
             AppendOutcome::Accepted(index) => format!("accepted {index}"),
             AppendOutcome::Rejected { prev, hint } => format!("rejected {prev} hint {hint}"),
         },
-        Body::Beat(beat) => {
-            let promise = beat.promise.map_or(String::new(), |promise| format!(" promise? {promise:?}"));
-            let silence = if beat.silence.is_zero() { "" } else { " then silence" };
-            format!("heartbeat {} commit {} sent {}{promise}{silence}", beat.round, beat.commit, beat.sent)
+        Body::Heartbeat(heartbeat) => {
+            let promise = heartbeat.promise.map_or(String::new(), |promise| format!(" promise? {promise:?}"));
+            let silence = if heartbeat.silence.is_zero() { "" } else { " then silence" };
+            format!(
+                "heartbeat {} commit {} sent {}{promise}{silence}",
+                heartbeat.round, heartbeat.commit, heartbeat.sent
+            )
         }
-        Body::BeatReply(reply) => {
+        Body::HeartbeatReply(reply) => {
             let verified = reply.verified.map_or(String::new(), |verified| format!(" verified {verified}"));
             let promised = if reply.promised { " promised" } else { "" };
             format!("heartbeat answered {}{verified}{promised}", reply.round)
@@ -596,8 +599,8 @@ fn describe(message: &Message) -> String {
         },
         Body::LogStart(start) => format!("log begins behind {}", start.position),
         Body::SnapshotReply(reply) => format!("snapshot {} next {}", reply.position, reply.next_offset),
-        Body::ReadAsk(ask) => format!("read? {} {:?}", question(ask.question), ask.mode),
-        Body::ReadReply(reply) => match reply.index {
+        Body::ReadIndex(ask) => format!("read? {} {:?}", question(ask.question), ask.mode),
+        Body::ReadIndexReply(reply) => match reply.index {
             Some(index) => format!("read {} at {index}", question(reply.question)),
             None => format!("read {} not confirmed", question(reply.question)),
         },

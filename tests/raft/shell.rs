@@ -357,16 +357,16 @@ impl Shell {
             }
             Body::SnapshotChunk(chunk) => Cargo::Chunk(self.snapshots.get(&chunk.snapshot.id.0)?.clone()),
             Body::Append(_)
-            | Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            | Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
+            | Body::Heartbeat(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
             | Body::LogStart(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => Cargo::None,
         };
         Some(Wire { message, cargo })

@@ -6,11 +6,11 @@ use std::{rc::Rc, time::Duration};
 use kotoba_db_cluster::{
     limits::APPEND_ENTRIES_MAX,
     raft::{
-        Append, AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, BootEpoch, BuiltSnapshot,
-        CampaignReason, Configuration, Configurations, Delegate, EntryRange, Index, Message, Position,
-        Promise, Question, ReadAsk, ReadMode, ReadReply, ReplicaId, RoleKind, Round, SnapshotChunk,
-        SnapshotDescriptor, SnapshotId, SnapshotMeta, SnapshotReply, Status, Term, TermRuns, TimeoutNow,
-        VoteAsk, VoteReply,
+        Append, AppendOutcome, AppendReply, Body, BootEpoch, BuiltSnapshot, CampaignReason, Configuration,
+        Configurations, Delegate, EntryRange, Heartbeat, HeartbeatReply, Index, Message, Position, Promise,
+        ReadIndex, ReadIndexId, ReadIndexReply, ReadMode, ReplicaId, RequestVote, RequestVoteReply, RoleKind,
+        Round, SnapshotChunk, SnapshotDescriptor, SnapshotId, SnapshotMeta, SnapshotReply, Status, Term,
+        TermRuns, TimeoutNow, VoteKind,
     },
 };
 
@@ -40,12 +40,12 @@ pub(super) fn draw(
 pub(super) fn grant(shell: &Shell, from: ReplicaId) -> Wire {
     let role = shell.replica().status().role;
     let (ballot, campaign_term) = match role.role {
-        RoleKind::PreCandidate => (Ballot::Pre, role.term.next()),
+        RoleKind::PreCandidate => (VoteKind::PreVote, role.term.next()),
         RoleKind::Follower | RoleKind::Candidate | RoleKind::Leader | RoleKind::Faulted => {
-            (Ballot::Real, role.term)
+            (VoteKind::Vote, role.term)
         }
     };
-    let body = Body::VoteReply(VoteReply { ballot, campaign_term, granted: true });
+    let body = Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term, granted: true });
     Wire { message: Message { from, to: OWN, term: role.term, body }, cargo: Cargo::None }
 }
 
@@ -155,15 +155,15 @@ impl Liar<'_, '_, '_> {
         let leads = self.status.role.role == RoleKind::Leader;
         match self.choices.below(if leads { 25 } else { 16 }) {
             0..=6 => self.append(term),
-            7 if self.choices.once_in(3) => (self.read_reply(), Cargo::None),
-            7 => (self.beat(), Cargo::None),
+            7 if self.choices.once_in(3) => (self.read_index_reply(), Cargo::None),
+            7 => (self.heartbeat(), Cargo::None),
             8..=10 => self.chunk(term),
-            11 | 12 => (self.vote_ask(term), Cargo::None),
-            13 => (self.vote_reply(), Cargo::None),
+            11 | 12 => (self.request_vote(term), Cargo::None),
+            13 => (self.request_vote_reply(), Cargo::None),
             14 | 16..=18 => (self.append_reply(), Cargo::None),
             15 if !leads => (Body::TimeoutNow(TimeoutNow { last: self.position() }), Cargo::None),
-            15 | 19 | 20 => (self.beat_reply(), Cargo::None),
-            21 => (self.read_ask(), Cargo::None),
+            15 | 19 | 20 => (self.heartbeat_reply(), Cargo::None),
+            21 => (self.read_index(), Cargo::None),
             _ => (self.snapshot_reply(), Cargo::None),
         }
     }
@@ -250,57 +250,67 @@ impl Liar<'_, '_, '_> {
         (Body::Delegate(Box::new(delegate)), Cargo::None)
     }
 
-    fn ballot(&mut self) -> Ballot {
-        if self.choices.once_in(2) { Ballot::Pre } else { Ballot::Real }
+    fn ballot(&mut self) -> VoteKind {
+        if self.choices.once_in(2) { VoteKind::PreVote } else { VoteKind::Vote }
     }
 
-    fn vote_ask(&mut self, term: Term) -> Body {
+    fn request_vote(&mut self, term: Term) -> Body {
         let ballot = self.ballot();
         let campaign_term = match ballot {
             _ if self.choices.once_in(8) => self.term(),
-            Ballot::Pre => Term(term.0.saturating_add(1)),
-            Ballot::Real => term,
+            VoteKind::PreVote => Term(term.0.saturating_add(1)),
+            VoteKind::Vote => term,
         };
         let reason =
             if self.choices.once_in(3) { CampaignReason::Transfer } else { CampaignReason::LeaderLost };
-        Body::VoteAsk(VoteAsk { ballot, campaign_term, last: self.position(), reason })
+        Body::RequestVote(RequestVote { ballot, campaign_term, last: self.position(), reason })
     }
 
-    fn vote_reply(&mut self) -> Body {
+    fn request_vote_reply(&mut self) -> Body {
         let ballot = self.ballot();
-        let next = Term(self.status.role.term.0 + u64::from(ballot == Ballot::Pre));
+        let next = Term(self.status.role.term.0 + u64::from(ballot == VoteKind::PreVote));
         let campaign_term = if self.choices.once_in(8) { self.term() } else { next };
-        Body::VoteReply(VoteReply { ballot, campaign_term, granted: !self.choices.once_in(4) })
+        Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term, granted: !self.choices.once_in(4) })
     }
 
-    fn beat(&mut self) -> Body {
+    fn heartbeat(&mut self) -> Body {
         let silence = Duration::from_millis(if self.choices.once_in(4) { self.index().0 } else { 0 });
         let promise = self.choices.once_in(2).then(|| self.choices.below(1_000));
         let promise = promise.and_then(|millis| Promise::from_millis(u32::try_from(millis).expect("small")));
-        Body::Beat(Beat { commit: self.index(), round: self.round(), sent: self.index(), silence, promise })
+        Body::Heartbeat(Heartbeat {
+            commit: self.index(),
+            round: self.round(),
+            sent: self.index(),
+            silence,
+            promise,
+        })
     }
 
-    fn beat_reply(&mut self) -> Body {
+    fn heartbeat_reply(&mut self) -> Body {
         let verified = (!self.choices.once_in(4)).then(|| self.index());
-        Body::BeatReply(BeatReply { round: self.round(), verified, promised: !self.choices.once_in(4) })
+        Body::HeartbeatReply(HeartbeatReply {
+            round: self.round(),
+            verified,
+            promised: !self.choices.once_in(4),
+        })
     }
 
-    fn question(&mut self) -> Question {
+    fn question(&mut self) -> ReadIndexId {
         // The first life of the replica, and its first questions.
-        Question { boot: BootEpoch(1 + self.choices.below(2)), number: 1 + self.choices.below(3) }
+        ReadIndexId { boot: BootEpoch(1 + self.choices.below(2)), number: 1 + self.choices.below(3) }
     }
 
     fn mode(&mut self) -> ReadMode {
         if self.choices.once_in(2) { ReadMode::Lease } else { ReadMode::Index }
     }
 
-    fn read_ask(&mut self) -> Body {
-        Body::ReadAsk(ReadAsk { question: self.question(), mode: self.mode() })
+    fn read_index(&mut self) -> Body {
+        Body::ReadIndex(ReadIndex { question: self.question(), mode: self.mode() })
     }
 
-    fn read_reply(&mut self) -> Body {
+    fn read_index_reply(&mut self) -> Body {
         let index = (!self.choices.once_in(4)).then(|| self.index());
-        Body::ReadReply(ReadReply { question: self.question(), index })
+        Body::ReadIndexReply(ReadIndexReply { question: self.question(), index })
     }
 
     fn append_reply(&mut self) -> Body {

@@ -11,8 +11,8 @@ use kotoba_db_cluster::{
         SNAPSHOT_CHUNKS_IN_FLIGHT_MAX, UNCOMMITTED_BYTES_MAX,
     },
     raft::{
-        Append, AppendOutcome, AppendReply, Ballot, Body, HardState, Index, Message, Output, Position,
-        ReadId, Refusal, ReplicaId, RoleKind, Term, WritePlan, WriteToken,
+        Append, AppendOutcome, AppendReply, Body, HardState, Index, Message, Output, Position, ReadId,
+        Refusal, ReplicaId, RoleKind, Term, VoteKind, WritePlan, WriteToken,
     },
 };
 
@@ -70,15 +70,15 @@ impl Promises {
             Body::Append(append) => append.entries.last().unwrap_or(append.prev).index,
             Body::SnapshotChunk(chunk) => chunk.snapshot.meta.position.index,
             Body::LogStart(start) => start.position.index,
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
+            | Body::Heartbeat(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => return,
         };
         let told = self.told.entry((message.from, message.term)).or_default();
@@ -205,7 +205,7 @@ impl Promises {
         assert_ne!(*to, OWN, "a replica does not write to itself");
         let known = self.hard_state;
         match body {
-            Body::VoteReply(reply) if reply.ballot == Ballot::Real && reply.granted => {
+            Body::RequestVoteReply(reply) if reply.ballot == VoteKind::Vote && reply.granted => {
                 assert_eq!(
                     (known.term, known.vote),
                     (*term, Some(*to)),
@@ -213,7 +213,7 @@ impl Promises {
                 );
                 self.votes_for(*term, *to);
             }
-            Body::VoteAsk(ask) if ask.ballot == Ballot::Real => {
+            Body::RequestVote(ask) if ask.ballot == VoteKind::Vote => {
                 let own = (*term, Some(OWN));
                 assert_eq!((known.term, known.vote), own, "a candidacy is durable before it is announced");
                 assert_eq!(ask.last, self.last(), "a candidate boasts only of what is durable");
@@ -230,13 +230,13 @@ impl Promises {
                     );
                 }
             }
-            Body::BeatReply(_)
+            Body::HeartbeatReply(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_) => {
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_) => {
                 assert_eq!(known.term, *term, "a term is durable before it is answered in");
-                let promised = matches!(body, Body::BeatReply(reply) if reply.promised);
+                let promised = matches!(body, Body::HeartbeatReply(reply) if reply.promised);
                 assert!(!promised || known.promise.is_some(), "a promise is durable before it is given");
             }
             // In the place of one who leads.
@@ -249,7 +249,7 @@ impl Promises {
                 self.check_repair(*to, append);
             }
             Body::Append(_)
-            | Body::Beat(_)
+            | Body::Heartbeat(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::TimeoutNow(_) => {
@@ -257,7 +257,7 @@ impl Promises {
                 assert_eq!((known.term, known.vote), own, "a leader's vote for itself is durable");
             }
             // A pre-vote promises nothing, and neither does a refusal.
-            Body::VoteAsk(_) | Body::VoteReply(_) => {}
+            Body::RequestVote(_) | Body::RequestVoteReply(_) => {}
         }
     }
 
@@ -299,16 +299,16 @@ fn check_limits(outputs: &[Output]) {
                 assert!(chunk.offset + chunk.length <= chunk.snapshot.bytes, "{chunk:?}");
                 *chunks.entry(message.to).or_default() += 1;
             }
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
+            | Body::Heartbeat(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
             | Body::LogStart(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => {}
         }
     }
@@ -323,7 +323,7 @@ pub(super) fn situation_of(output: &Output) -> Option<&'static str> {
         Output::Write(plan) if plan.install.is_some() => "a snapshot installed",
         Output::Write(plan) if plan.truncate_from.is_some() => "a truncation",
         Output::Send(message) => match &message.body {
-            Body::VoteReply(reply) if reply.granted => "a vote given",
+            Body::RequestVoteReply(reply) if reply.granted => "a vote given",
             Body::Append(append) if append.gives_back() => "entries returned for log repair",
             Body::AppendReply(_) => "an acknowledgement",
             Body::SnapshotChunk(_) => "a leader's chunk sent",

@@ -40,7 +40,7 @@ pub(super) fn frame(bytes: &[u8], situations: &mut Situations) -> Option<()> {
 /// What the core may rely on.
 fn check(PeerMessage { message, entries, chunk, .. }: &PeerMessage, situations: &mut Situations) {
     situations.reach(match &message.body {
-        Body::Beat(_) | Body::BeatReply(_) => "a heartbeat",
+        Body::Heartbeat(_) | Body::HeartbeatReply(_) => "a heartbeat",
         _ => "a peer's message",
     });
     match &message.body {
@@ -59,16 +59,16 @@ fn check(PeerMessage { message, entries, chunk, .. }: &PeerMessage, situations: 
             assert_eq!(part.length, bytes.len() as u64);
             assert!(part.offset + part.length <= part.snapshot.bytes, "inside its snapshot");
         }
-        Body::VoteAsk(_)
-        | Body::VoteReply(_)
+        Body::RequestVote(_)
+        | Body::RequestVoteReply(_)
         | Body::AppendReply(_)
-        | Body::Beat(_)
-        | Body::BeatReply(_)
+        | Body::Heartbeat(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
         | Body::LogStart(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_)
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_)
         | Body::TimeoutNow(_) => assert!(entries.is_empty() && chunk.is_none()),
     }
 }

@@ -7,7 +7,7 @@ use kotoba_db_cluster::{
     graph::{Block, Cid, EdgeBlock, Generation, NodeBlock, Value, VersionBlock},
     placement::{GenesisMember, Incarnation, MetaCommand, MetaState, NodeId},
     raft::{
-        Append, Beat, Body, BootEpoch, Configuration, ConfigurationEntry, EntryRange, GroupId, Index,
+        Append, Body, BootEpoch, Configuration, ConfigurationEntry, EntryRange, GroupId, Heartbeat, Index,
         Message, Position, ReplicaId, Round, Term, TermRuns,
     },
     storage::wal::EntryKind,
@@ -79,8 +79,8 @@ fn peer_frame() -> PeerFrame {
         (EntryKind::Configuration, members().encode().into()),
     ];
     let silence = Duration::from_secs(5);
-    let beat = Beat { commit: Index(2), round: Round(2), sent: Index(3), silence, promise: None };
-    let messages = vec![say(Body::Append(append), entries), say(Body::Beat(beat), Vec::new())];
+    let heartbeat = Heartbeat { commit: Index(2), round: Round(2), sent: Index(3), silence, promise: None };
+    let messages = vec![say(Body::Append(append), entries), say(Body::Heartbeat(heartbeat), Vec::new())];
     PeerFrame {
         messages,
         life: BootEpoch(3),

@@ -1136,8 +1136,8 @@ pub struct JoinRequest {
     pub protocol_version: u32,
     /// Without an incarnation the request announces the node: it may join from this address only, and
     /// this is what it will be there for.
-    #[prost(enumeration = "Duty", tag = "5")]
-    pub duty: i32,
+    #[prost(enumeration = "MemberRole", tag = "5")]
+    pub role: i32,
     /// What may fail together with the node; empty where it says that it knows of nothing, absent where it says nothing.
     #[prost(string, optional, tag = "6")]
     pub zone: ::core::option::Option<::prost::alloc::string::String>,
@@ -1178,8 +1178,8 @@ pub struct LeaveResponse {}
 pub struct AssignDutyRequest {
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
-    #[prost(enumeration = "Duty", tag = "2")]
-    pub duty: i32,
+    #[prost(enumeration = "MemberRole", tag = "2")]
+    pub role: i32,
     /// As in LeaveRequest.
     #[prost(uint32, tag = "3")]
     pub copies_min: u32,
@@ -1214,8 +1214,8 @@ pub struct Member {
     /// HOST:PORT
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
-    #[prost(enumeration = "Duty", tag = "3")]
-    pub duty: i32,
+    #[prost(enumeration = "MemberRole", tag = "3")]
+    pub role: i32,
     /// "up", "unreachable" from the asked node, or "announced": it has not come yet.
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
@@ -1265,7 +1265,7 @@ pub struct Hello {
     pub peer: u64,
     /// It leads only where nobody else can.
     #[prost(bool, tag = "11")]
-    pub hesitates: bool,
+    pub has_election_delay: bool,
     /// The highest feature level it can do. 0: it knows nothing of levels, and can do the first.
     #[prost(uint32, tag = "12")]
     pub feature_level: u32,
@@ -1304,9 +1304,9 @@ pub struct PeerFrame {
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<RaftMessage>,
     #[prost(message, repeated, tag = "3")]
-    pub beats: ::prost::alloc::vec::Vec<Beat>,
+    pub heartbeats: ::prost::alloc::vec::Vec<Heartbeat>,
     #[prost(message, repeated, tag = "4")]
-    pub beat_replies: ::prost::alloc::vec::Vec<BeatReply>,
+    pub heartbeat_replies: ::prost::alloc::vec::Vec<HeartbeatReply>,
     /// From feature level 7 on, a last one with id 0 is a health report and gets no reply.
     #[prost(message, repeated, tag = "5")]
     pub forwards: ::prost::alloc::vec::Vec<Forward>,
@@ -1315,7 +1315,7 @@ pub struct PeerFrame {
     /// For the node that leads the meta group.
     #[prost(message, repeated, tag = "7")]
     pub group_members: ::prost::alloc::vec::Vec<GroupMembers>,
-    /// The sender lives, and this is how often its data directory was opened: stands for the beats of all groups
+    /// The sender lives, and this is how often its data directory was opened: stands for the heartbeats of all groups
     /// that are at rest. 0: the frame is no such sign.
     #[prost(uint64, tag = "8")]
     pub life: u64,
@@ -1384,7 +1384,7 @@ pub struct Position {
     pub term: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Beat {
+pub struct Heartbeat {
     #[prost(uint32, tag = "1")]
     pub group: u32,
     #[prost(uint64, tag = "2")]
@@ -1399,7 +1399,7 @@ pub struct Beat {
     pub round: u64,
     #[prost(uint64, tag = "7")]
     pub sent: u64,
-    /// How much longer than usual the silence after this beat will be.
+    /// How much longer than usual the silence after this heartbeat will be.
     #[prost(uint64, tag = "8")]
     pub silence_millis: u64,
     /// What the leader asks for, to read by lease: that the follower helps to elect nobody for so long on
@@ -1408,7 +1408,7 @@ pub struct Beat {
     pub promise_millis: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BeatReply {
+pub struct HeartbeatReply {
     #[prost(uint32, tag = "1")]
     pub group: u32,
     #[prost(uint64, tag = "2")]
@@ -1447,9 +1447,9 @@ pub mod raft_message {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Body {
         #[prost(message, tag = "5")]
-        VoteAsk(super::VoteAsk),
+        RequestVote(super::RequestVote),
         #[prost(message, tag = "6")]
-        VoteReply(super::VoteReply),
+        RequestVoteReply(super::RequestVoteReply),
         #[prost(message, tag = "7")]
         Append(super::Append),
         #[prost(message, tag = "8")]
@@ -1461,9 +1461,9 @@ pub mod raft_message {
         #[prost(message, tag = "11")]
         TimeoutNow(super::TimeoutNow),
         #[prost(message, tag = "14")]
-        ReadAsk(super::ReadAsk),
+        ReadIndex(super::ReadIndex),
         #[prost(message, tag = "15")]
-        ReadReply(super::ReadReply),
+        ReadIndexReply(super::ReadIndexReply),
         #[prost(message, tag = "16")]
         LogStart(super::LogStart),
         #[prost(message, tag = "17")]
@@ -1472,7 +1472,7 @@ pub mod raft_message {
 }
 /// A follower asks its leader at which index linearizable reads may be served.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadAsk {
+pub struct ReadIndex {
     /// The question's name: how often the follower's data directory was opened, and a number of that life.
     #[prost(uint64, tag = "1")]
     pub boot: u64,
@@ -1482,7 +1482,7 @@ pub struct ReadAsk {
     pub mode: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadReply {
+pub struct ReadIndexReply {
     #[prost(uint64, tag = "1")]
     pub boot: u64,
     #[prost(uint64, tag = "2")]
@@ -1492,7 +1492,7 @@ pub struct ReadReply {
     pub index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoteAsk {
+pub struct RequestVote {
     #[prost(bool, tag = "1")]
     pub pre: bool,
     #[prost(uint64, tag = "2")]
@@ -1511,7 +1511,7 @@ pub struct TimeoutNow {
     pub last: ::core::option::Option<Position>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoteReply {
+pub struct RequestVoteReply {
     #[prost(bool, tag = "1")]
     pub pre: bool,
     #[prost(uint64, tag = "2")]
@@ -2012,7 +2012,7 @@ impl NodeRole {
 /// What a node is there for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum Duty {
+pub enum MemberRole {
     /// It takes its share of the partitions; its replicas vote.
     Vote = 0,
     /// It holds a copy of every partition, for reads.
@@ -2022,7 +2022,7 @@ pub enum Duty {
     /// It holds no partition, and leaves as soon as that is so.
     Leave = 3,
 }
-impl Duty {
+impl MemberRole {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable

@@ -1,6 +1,6 @@
 //! What was sent and not yet delivered.
 //!
-//! Between any two replicas there are two links, one for beats and their answers (which a node sends for all
+//! Between any two replicas there are two links, one for heartbeats and their answers (which a node sends for all
 //! its groups at once) and one for the rest. A link holds the messages sent last, up to a number. Any of them may be
 //! delivered at any time, in any order, or never: that is loss. What is sent into a full link drives
 //! the oldest message out, and one equal to a message in the link is that message: both are losses
@@ -86,10 +86,10 @@ impl Network {
     }
 }
 
-/// From whom, to whom, and whether it is the link for beats.
+/// From whom, to whom, and whether it is the link for heartbeats.
 fn link_of(wire: &Shared<Wire>) -> (ReplicaId, ReplicaId, bool) {
     let message = &wire.get().message;
-    (message.from, message.to, matches!(message.body, Body::Beat(_) | Body::BeatReply(_)))
+    (message.from, message.to, matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_)))
 }
 
 /// Whether delivering an answer to `node` could never have an effect, not even after crashes: the node's
@@ -101,19 +101,19 @@ fn is_dead(node: &Node, now: RoleReport, message: &Message) -> bool {
         return false;
     }
     let awaits = match &message.body {
-        Body::VoteReply(_) => now.role == RoleKind::Candidate,
-        Body::AppendReply(_) | Body::BeatReply(_) => {
+        Body::RequestVoteReply(_) => now.role == RoleKind::Candidate,
+        Body::AppendReply(_) | Body::HeartbeatReply(_) => {
             now.role == RoleKind::Leader || now.role == RoleKind::Candidate
         }
-        Body::VoteAsk(_)
+        Body::RequestVote(_)
         | Body::Append(_)
-        | Body::Beat(_)
+        | Body::Heartbeat(_)
         | Body::SnapshotChunk(_)
         | Body::LogStart(_)
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_)
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_)
         | Body::TimeoutNow(_) => return false,
     };
     !(awaits && now.term == message.term)

@@ -5,7 +5,8 @@
 //! and what is committed.
 
 use kotoba_db_cluster::raft::{
-    AppendOutcome, Ballot, Body, Configuration, HardState, Index, Message, Output, ReplicaId, RoleKind, Term,
+    AppendOutcome, Body, Configuration, HardState, Index, Message, Output, ReplicaId, RoleKind, Term,
+    VoteKind,
 };
 
 use super::node::{Entry, FIRST, Node, Payload};
@@ -233,27 +234,29 @@ fn holds_durably(node: &Node, index: Index) -> bool {
 fn is_durable(node: &Node, message: &Message) -> bool {
     let HardState { term, vote, .. } = node.disk.hard_state;
     match &message.body {
-        Body::VoteReply(reply) => {
-            reply.ballot == Ballot::Pre || !reply.granted || (term, vote) == (message.term, Some(message.to))
+        Body::RequestVoteReply(reply) => {
+            reply.ballot == VoteKind::PreVote
+                || !reply.granted
+                || (term, vote) == (message.term, Some(message.to))
         }
-        Body::VoteAsk(ask) => {
+        Body::RequestVote(ask) => {
             let asks = (message.term, Some(message.from), ask.last);
-            ask.ballot == Ballot::Pre || (term, vote, node.disk.last()) == asks
+            ask.ballot == VoteKind::PreVote || (term, vote, node.disk.last()) == asks
         }
         Body::AppendReply(reply) => match reply.outcome {
             AppendOutcome::Accepted(index) => term == message.term && holds_durably(node, index),
             AppendOutcome::Rejected { .. } => term == message.term,
         },
         // Only one whose vote for itself is durable leads.
-        Body::Append(_) | Body::Beat(_) | Body::TimeoutNow(_) => {
+        Body::Append(_) | Body::Heartbeat(_) | Body::TimeoutNow(_) => {
             (term, vote) == (message.term, Some(message.from))
         }
-        Body::BeatReply(_) => term == message.term,
+        Body::HeartbeatReply(_) => term == message.term,
         Body::LogStart(_)
         | Body::SnapshotChunk(_)
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_) => true,
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_) => true,
     }
 }

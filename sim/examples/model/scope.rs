@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kotoba_db_cluster::raft::{Ballot, Body, Message, Term};
+use kotoba_db_cluster::raft::{Body, Message, Term, VoteKind};
 
 /// What may still happen. Every number falls as steps use it up, so all runs end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::Args)]
@@ -36,7 +36,7 @@ pub(crate) struct Scope {
     pub(crate) slow_writes: u8,
     /// Heartbeats that are due after the one with which a leader begins
     #[arg(long, default_value_t = 0)]
-    pub(crate) beats: u8,
+    pub(crate) heartbeats: u8,
     /// Leaders that step down because they heard of no majority
     #[arg(long, default_value_t = 0)]
     pub(crate) step_downs: u8,
@@ -99,7 +99,7 @@ impl Suite {
             Self::Ci => vec![
                 ("crash", Scope { terms: 1, proposals: 1, ..crash }),
                 ("reordering", Scope { terms: 1, proposals: 1, duplicates: 1, link: 2, ..deaf }),
-                ("beats", Scope { terms: 1, proposals: 1, ..s }),
+                ("heartbeats", Scope { terms: 1, proposals: 1, ..s }),
                 ("figure 8", figure8),
                 ("transfer, proposal", Scope { terms: 1, transfers: 1, proposals: 1, ..deaf }),
                 ("members, crash", Scope { crashes: 1, ..members }),
@@ -107,8 +107,8 @@ impl Suite {
                 ("replacement, proposal", Scope { proposals: 1, ..joint }),
                 ("transfer", Scope { transfers: 1, ..deaf }),
                 ("figure 8, stepping down", Scope { step_downs: 1, ..figure8 }),
-                ("beats, slow disk", Scope { terms: 1, beats: 1, slow_writes: 1, ..s }),
-                ("beats in one term", Scope { terms: 1, proposals: 1, beats: 1, ..s }),
+                ("heartbeats, slow disk", Scope { terms: 1, heartbeats: 1, slow_writes: 1, ..s }),
+                ("heartbeats in one term", Scope { terms: 1, proposals: 1, heartbeats: 1, ..s }),
                 ("proposals", Scope { proposals: 2, ..deaf }),
                 ("duplicate", Scope { proposals: 1, duplicates: 1, ..deaf }),
                 ("witness of three", Scope { witness: true, voters: 4, terms: 1, proposals: 1, ..deaf }),
@@ -116,14 +116,14 @@ impl Suite {
             Self::Large => vec![
                 ("members", Scope { proposals: 1, ..members }),
                 ("reordering", Scope { terms: 1, proposals: 2, duplicates: 1, link: 2, ..deaf }),
-                ("beats", s),
+                ("heartbeats", s),
                 ("slow disk", Scope { proposals: 1, slow_writes: 1, ..deaf }),
                 ("crash, elections", crash),
                 ("four", Scope { voters: 4, terms: 1, duplicates: 2, ..deaf }),
                 ("crash in one term", Scope { terms: 1, proposals: 2, slow_writes: 2, ..crash }),
                 ("figure 8", Scope { crashes: 1, slow_writes: 1, ..figure8 }),
                 ("members of four", Scope { changes: 1, ..members_of_four }),
-                ("figure 8, beats", Scope { deaf: false, ..figure8 }),
+                ("figure 8, heartbeats", Scope { deaf: false, ..figure8 }),
                 ("witness, crash", Scope { witness: true, proposals: 1, ..crash }),
                 ("replacement of one of three", Scope { voters: 3, ..joint }),
                 ("crash", Scope { proposals: 1, ..crash }),
@@ -145,7 +145,7 @@ impl Scope {
         slow_writes: 0,
         duplicates: 0,
         link: 1,
-        beats: 0,
+        heartbeats: 0,
         step_downs: 0,
         changes: 0,
         transfers: 0,
@@ -177,18 +177,18 @@ impl Scope {
     /// Whether a message is sent at all: the messages of pre-votes never are (see `time_out` in `world`).
     pub(crate) fn carries(&self, message: &Message) -> bool {
         match &message.body {
-            Body::VoteAsk(ask) => ask.ballot == Ballot::Real,
-            Body::VoteReply(reply) => reply.ballot == Ballot::Real,
-            Body::Beat(_) => !self.deaf,
+            Body::RequestVote(ask) => ask.ballot == VoteKind::Vote,
+            Body::RequestVoteReply(reply) => reply.ballot == VoteKind::Vote,
+            Body::Heartbeat(_) => !self.deaf,
             Body::Append(_)
             | Body::AppendReply(_)
-            | Body::BeatReply(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => true,
         }
     }
@@ -209,7 +209,7 @@ impl fmt::Display for Scope {
             ("slow-writes", self.slow_writes),
             ("duplicates", self.duplicates),
             ("link", self.link),
-            ("beats", self.beats),
+            ("heartbeats", self.heartbeats),
             ("step-downs", self.step_downs),
             ("changes", self.changes),
             ("transfers", self.transfers),

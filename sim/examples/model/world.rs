@@ -3,8 +3,8 @@
 use std::{fmt, panic::AssertUnwindSafe};
 
 use kotoba_db_cluster::raft::{
-    Ballot, Body, Configuration, ConfigurationChange, Index, Input, Message, Output, PayloadId, Replica,
-    ReplicaId, RoleKind, VoteReply,
+    Body, Configuration, ConfigurationChange, Index, Input, Message, Output, PayloadId, Replica, ReplicaId,
+    RequestVoteReply, RoleKind, VoteKind,
 };
 
 use super::{
@@ -46,8 +46,8 @@ pub(crate) enum DiskSpeed {
 pub(crate) enum Event {
     /// A replica that does not lead times out, and wins its pre-vote where it begins one.
     TimeOut(ReplicaId),
-    /// A leader's beat is due.
-    Beat(ReplicaId),
+    /// A leader's heartbeat is due.
+    Heartbeat(ReplicaId),
     /// A leader has not heard of a majority for too long, or its disk has not answered.
     LoseMajority(ReplicaId),
     /// A client proposes to a leader.
@@ -90,7 +90,7 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TimeOut(id) => write!(f, "{id} times out and stands for election"),
-            Self::Beat(id) => write!(f, "{id} beats"),
+            Self::Heartbeat(id) => write!(f, "{id} heartbeats"),
             Self::LoseMajority(id) => write!(f, "{id} hears of no majority"),
             Self::Propose(id) => write!(f, "a client proposes to {id}"),
             Self::Reconfigure(id, change) => write!(f, "a client asks {id} to {change:?}"),
@@ -112,7 +112,7 @@ impl Event {
     fn may_write(&self) -> bool {
         match self {
             Self::TimeOut(_) | Self::Propose(_) | Self::Reconfigure(..) | Self::Deliver(..) => true,
-            Self::Beat(_)
+            Self::Heartbeat(_)
             | Self::LoseMajority(_)
             | Self::Transfer(..)
             | Self::Complete(..)
@@ -251,8 +251,8 @@ impl World {
             }
             return;
         }
-        if self.left.beats > 0 {
-            events.push(Event::Beat(id));
+        if self.left.heartbeats > 0 {
+            events.push(Event::Heartbeat(id));
         }
         if self.left.step_downs > 0 {
             events.push(Event::LoseMajority(id));
@@ -281,7 +281,9 @@ impl World {
     /// Whether it makes a difference when the receiver last heard of its leader.
     fn may_doubt(&self, message: &Message) -> bool {
         let role = self.node(message.to).replica.role();
-        matches!(message.body, Body::VoteAsk(_)) && role.role == RoleKind::Follower && role.leader.is_some()
+        matches!(message.body, Body::RequestVote(_))
+            && role.role == RoleKind::Follower
+            && role.leader.is_some()
     }
 
     /// The world after a step; none where the step changes nothing but that a message is gone, which is
@@ -296,9 +298,9 @@ impl World {
                 }
                 next.step(*id, disk, time_out)
             }
-            Event::Beat(id) => {
-                next.left.beats -= 1;
-                next.step(*id, disk, |node| node.handle(node.replica.at_beat(), Input::Tick, &[]))
+            Event::Heartbeat(id) => {
+                next.left.heartbeats -= 1;
+                next.step(*id, disk, |node| node.handle(node.replica.at_heartbeat(), Input::Tick, &[]))
             }
             Event::LoseMajority(id) => {
                 next.left.step_downs -= 1;
@@ -462,8 +464,9 @@ fn time_out(node: &mut Node) -> Vec<Output> {
     let term = node.replica.role().term;
     for voter in node.replica.configuration().members() {
         if voter != id && node.replica.role().role == RoleKind::PreCandidate {
-            let reply = VoteReply { ballot: Ballot::Pre, campaign_term: term.next(), granted: true };
-            let message = Message { from: voter, to: id, term, body: Body::VoteReply(reply) };
+            let reply =
+                RequestVoteReply { ballot: VoteKind::PreVote, campaign_term: term.next(), granted: true };
+            let message = Message { from: voter, to: id, term, body: Body::RequestVoteReply(reply) };
             outputs.extend(node.handle(Replica::SOON, Input::Message { message, payload: None }, &[]));
         }
     }

@@ -39,7 +39,7 @@ pub fn relies(replica: &Replica) -> bool {
 pub fn orphaned(group: GroupId, replica: &Replica, length: TrueTime) -> Verdict {
     let timing = replica.timing();
     // Missed within a time-out; then one voter stands after the other, those of a low priority last. Clocks may be slow.
-    let longest = 4 * timing.election + 4 * timing.heartbeat + timing.hesitation.min(timing.election);
+    let longest = 4 * timing.election + 4 * timing.heartbeat + timing.election_delay.min(timing.election);
     if length <= nanos(longest) * 5 / 4 {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(crate) fn unwatched(group: GroupId, mut copy: Node, now: Now) -> Verdict {
     copy.handle(now, NodeInput::Tick);
     let Some(replica) = copy.replica(group).filter(|replica| relies(replica)) else { return Ok(()) };
     let timing = replica.timing();
-    if replica.deadline().is_some_and(|at| at <= now.monotonic + timing.election + timing.hesitation) {
+    if replica.deadline().is_some_and(|at| at <= now.monotonic + timing.election + timing.election_delay) {
         return Ok(());
     }
     let message = format!("{group}: {} hibernates under a leader that nobody would miss", replica.id());

@@ -23,7 +23,7 @@ impl Owed {
     pub fn for_message(replica: &Replica, message: &Message) -> Option<Self> {
         let leads = match &message.body {
             Body::SnapshotChunk(chunk) => !chunk.delegated,
-            body => matches!(body, Body::Append(_) | Body::Beat(_) | Body::LogStart(_)),
+            body => matches!(body, Body::Append(_) | Body::Heartbeat(_) | Body::LogStart(_)),
         };
         let RoleReport { role, term, .. } = replica.role();
         let knows_better = role != RoleKind::Faulted && message.term < term && replica.term_is_durable();
@@ -57,7 +57,7 @@ impl Told {
     pub fn by(message: &Message) -> Option<Self> {
         let Message { to, term, .. } = *message;
         let teaches = match &message.body {
-            Body::VoteAsk(ask) => ask.reason == CampaignReason::Transfer,
+            Body::RequestVote(ask) => ask.reason == CampaignReason::Transfer,
             _ => true,
         };
         teaches.then_some(Self { to, term })

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use kotoba_db_cluster::raft::{Ballot, Body, GroupId, Instant, Message, Replica, ReplicaId, RoleKind};
+use kotoba_db_cluster::raft::{Body, GroupId, Instant, Message, Replica, ReplicaId, RoleKind, VoteKind};
 
 use super::{Check, Verdict, Violation};
 
@@ -22,7 +22,7 @@ pub fn encouraged(
     message: &Message,
     waits: impl FnOnce() -> Option<Duration>,
 ) -> Verdict {
-    let yes = matches!(&message.body, Body::VoteReply(reply) if reply.ballot == Ballot::Pre && reply.granted);
+    let yes = matches!(&message.body, Body::RequestVoteReply(reply) if reply.ballot == VoteKind::PreVote && reply.granted);
     let patience = replica.timing().disk_stall;
     let stalled = yes.then(waits).flatten().filter(|waits| *waits > patience + patience / 4);
     let Some(waits) = stalled else { return Ok(()) };
@@ -41,7 +41,7 @@ pub fn asked(
     message: &Message,
     waits: impl FnOnce() -> Option<Duration>,
 ) -> Verdict {
-    let asks = matches!(&message.body, Body::VoteAsk(ask) if ask.ballot == Ballot::Pre);
+    let asks = matches!(&message.body, Body::RequestVote(ask) if ask.ballot == VoteKind::PreVote);
     let Some(waits) = asks.then(waits).flatten() else { return Ok(()) };
     let message =
         format!("{group}: {} asks for votes, and has been writing to its log for {waits:?}", replica.id());
@@ -53,7 +53,7 @@ pub fn asked(
 /// # Errors
 /// Where it asks for a vote: it could not write down what it would be asked for.
 pub fn asked_without_room(group: GroupId, message: &Message) -> Verdict {
-    if !matches!(&message.body, Body::VoteAsk(ask) if ask.ballot == Ballot::Pre) {
+    if !matches!(&message.body, Body::RequestVote(ask) if ask.ballot == VoteKind::PreVote) {
         return Ok(());
     }
     let message = format!("{group}: {} asks for votes, and has no room on its disk", message.from);
@@ -67,7 +67,7 @@ pub fn asked_without_room(group: GroupId, message: &Message) -> Verdict {
 pub fn told_of_end(group: GroupId, replica: &Replica, now: Instant) -> Verdict {
     let timing = replica.timing();
     // The last of many voters comes after the others, and one of a low priority after that.
-    let patience = timing.election * 3 / 4 + timing.hesitation.min(timing.election);
+    let patience = timing.election * 3 / 4 + timing.election_delay.min(timing.election);
     let waits = replica.deadline().map_or(Duration::ZERO, |deadline| deadline.since(now));
     // A promise is kept whatever one hears.
     if waits <= patience || timing.lease.is_some() || !replica.configuration().is_voter(replica.id()) {
@@ -81,7 +81,7 @@ pub fn told_of_end(group: GroupId, replica: &Replica, now: Instant) -> Verdict {
 /// Whether others need `replica` to stand for election: it is asked for its word by one whose log lacks what it holds, and
 /// is no voter by its own. Only where it has not heard of a leader for long, and has promised nothing to one.
 pub fn calls_upon(replica: &Replica, message: &Message) -> bool {
-    let Body::VoteAsk(ask) = &message.body else { return false };
+    let Body::RequestVote(ask) = &message.body else { return false };
     let id = replica.id();
     let free = replica.role().role == RoleKind::Follower && replica.timing().lease.is_none();
     // A witness could not lead.
@@ -115,9 +115,9 @@ pub struct PreVote {
 impl PreVote {
     /// A replica is given a message: notes an answer to its pre-vote. Returns whether it is one.
     pub fn hear(&mut self, replica: &Replica, message: &Message) -> bool {
-        let Body::VoteReply(reply) = &message.body else { return false };
+        let Body::RequestVoteReply(reply) = &message.body else { return false };
         let report = replica.role();
-        if reply.ballot != Ballot::Pre
+        if reply.ballot != VoteKind::PreVote
             || report.role != RoleKind::PreCandidate
             || message.to != replica.id()
             || reply.campaign_term != report.term.next()

@@ -5,8 +5,8 @@ use std::{iter::from_fn, time::Duration};
 
 use kotoba_db_cluster::{
     raft::{
-        AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, GroupId, HardState, Index, Input, Message,
-        Now, Output, Replica, ReplicaId, Round, SnapshotMeta,
+        AppendOutcome, AppendReply, Body, GroupId, HardState, Heartbeat, HeartbeatReply, Index, Input,
+        Message, Now, Output, Replica, ReplicaId, Round, SnapshotMeta, VoteKind,
     },
     storage::wal::EntryIndex,
 };
@@ -39,10 +39,10 @@ pub fn acknowledged(group: GroupId, message: &Message, start: Index, entries: &E
 /// Where others rely on what it may have forgotten: whom it voted for, whom it promised something, who leads.
 pub fn damaged(group: GroupId, message: &Message) -> Verdict {
     let what = match &message.body {
-        Body::VoteAsk(_) => "asks for votes",
-        Body::VoteReply(reply) if reply.granted => "votes",
-        Body::BeatReply(reply) if reply.promised => "promises to help elect nobody",
-        Body::BeatReply(BeatReply { round, .. }) | Body::AppendReply(AppendReply { round, .. })
+        Body::RequestVote(_) => "asks for votes",
+        Body::RequestVoteReply(reply) if reply.granted => "votes",
+        Body::HeartbeatReply(reply) if reply.promised => "promises to help elect nobody",
+        Body::HeartbeatReply(HeartbeatReply { round, .. }) | Body::AppendReply(AppendReply { round, .. })
             if *round > Round(0) =>
         {
             "confirms who leads"
@@ -58,7 +58,7 @@ pub fn damaged(group: GroupId, message: &Message) -> Verdict {
 /// # Errors
 /// Like [`damaged`].
 pub(crate) fn begins_damaged(group: GroupId, mut copy: Replica, now: Now) -> Verdict {
-    let beat = Beat {
+    let heartbeat = Heartbeat {
         commit: Index::ZERO,
         round: Round(1),
         sent: Index::ZERO,
@@ -66,7 +66,7 @@ pub(crate) fn begins_damaged(group: GroupId, mut copy: Replica, now: Now) -> Ver
         promise: None,
     };
     let (to, term) = (copy.id(), copy.role().term);
-    let message = Message { from: ReplicaId(to.0 + 1), to, term, body: Body::Beat(beat) };
+    let message = Message { from: ReplicaId(to.0 + 1), to, term, body: Body::Heartbeat(heartbeat) };
     copy.handle(now, Input::Message { message, payload: None });
     from_fn(|| copy.poll_output()).try_for_each(|output| match output {
         Output::Send(answer) => damaged(group, &answer),
@@ -87,11 +87,11 @@ pub fn sent(
     (hard_state, start, entries): (HardState, &SnapshotMeta, &EntryIndex),
 ) -> Verdict {
     let broken = match &message.body {
-        Body::VoteReply(reply) if reply.ballot == Ballot::Real && reply.granted => {
+        Body::RequestVoteReply(reply) if reply.ballot == VoteKind::Vote && reply.granted => {
             let durable = hard_state.term == message.term && hard_state.vote == Some(message.to);
             (!durable).then(|| format!("its vote for {} in {}", message.to, message.term))
         }
-        Body::VoteAsk(ask) if ask.ballot == Ballot::Real => {
+        Body::RequestVote(ask) if ask.ballot == VoteKind::Vote => {
             let durable = hard_state.term == message.term && hard_state.vote == Some(message.from);
             (!durable).then(|| format!("its vote for itself in {}", message.term))
         }
@@ -103,24 +103,26 @@ pub fn sent(
             }
             AppendOutcome::Rejected { .. } => None,
         },
-        Body::BeatReply(_) | Body::SnapshotReply(_) | Body::Delegate(_) if hard_state.term < message.term => {
+        Body::HeartbeatReply(_) | Body::SnapshotReply(_) | Body::Delegate(_)
+            if hard_state.term < message.term =>
+        {
             Some(format!("{}", message.term))
         }
-        Body::BeatReply(reply) if reply.promised => {
+        Body::HeartbeatReply(reply) if reply.promised => {
             let durable = hard_state.term == message.term && hard_state.promise.is_some();
             (!durable).then(|| "to help elect nobody".to_owned())
         }
-        Body::VoteReply(_)
-        | Body::VoteAsk(_)
+        Body::RequestVoteReply(_)
+        | Body::RequestVote(_)
         | Body::Append(_)
-        | Body::Beat(_)
-        | Body::BeatReply(_)
+        | Body::Heartbeat(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotChunk(_)
         | Body::LogStart(_)
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_)
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_)
         | Body::TimeoutNow(_) => None,
     };
     broken.map_or(Ok(()), |what| {

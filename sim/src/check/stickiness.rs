@@ -10,7 +10,7 @@ use super::{Check, Verdict, Violation};
 #[must_use]
 pub fn led(replica: &Replica, message: &Message) -> Option<Term> {
     let report = replica.role();
-    let asks = matches!(&message.body, Body::VoteAsk(ask) if ask.reason == CampaignReason::LeaderLost);
+    let asks = matches!(&message.body, Body::RequestVote(ask) if ask.reason == CampaignReason::LeaderLost);
     (asks && report.role == RoleKind::Leader).then_some(report.term)
 }
 

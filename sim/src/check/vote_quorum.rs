@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use kotoba_base::hashed::HashMap;
-use kotoba_db_cluster::raft::{Ballot, Body, Configuration, GroupId, Message, ReplicaId, Term};
+use kotoba_db_cluster::raft::{Body, Configuration, GroupId, Message, ReplicaId, Term, VoteKind};
 
 use super::{Check, Verdict, Violation};
 
@@ -17,8 +17,8 @@ pub struct VoteQuorum {
 impl VoteQuorum {
     /// A message leaves: notes a vote that is given.
     pub fn sent(&mut self, group: GroupId, message: &Message) {
-        if let Body::VoteReply(reply) = &message.body
-            && reply.ballot == Ballot::Real
+        if let Body::RequestVoteReply(reply) = &message.body
+            && reply.ballot == VoteKind::Vote
             && reply.granted
         {
             self.voters.entry((group, message.term, message.to)).or_default().insert(message.from);

@@ -100,7 +100,7 @@ impl<M: StateMachine> World<M> {
         config.timing = Timing {
             heartbeat: profile.heartbeat,
             election: profile.election,
-            hesitation: profile.hesitation * (self.hosts[at].number % 2),
+            election_delay: profile.election_delay * (self.hosts[at].number % 2),
             hibernation: profile.hibernation,
             lease: profile.clock.lease,
             ..Timing::default()

@@ -62,7 +62,7 @@ impl<M: StateMachine> World<M> {
         let offered = replica.map_or(Ok(()), |replica| transfer::offered(group, replica, message));
         let relied_on = if host.is_damaged(group) { promise::damaged(group, message) } else { Ok(()) };
         let has_room = if host.disk_full { pre_vote::asked_without_room(group, message) } else { Ok(()) };
-        if comes_from_leader(&message.body) && !matches!(message.body, Body::ReadReply(_)) {
+        if comes_from_leader(&message.body) && !matches!(message.body, Body::ReadIndexReply(_)) {
             let leads = self.checks.election_safety.leads(group, message.term, message.from);
             self.judge(leads);
         }
@@ -236,7 +236,7 @@ impl<M: StateMachine> World<M> {
     fn begin_hearing(&mut self, at: usize, group: GroupId, message: &Message) -> Option<Hearing> {
         let host = &mut self.hosts[at];
         let process = host.process.as_mut()?;
-        let answers = matches!(message.body, Body::VoteReply(_));
+        let answers = matches!(message.body, Body::RequestVoteReply(_));
         let pre_vote = answers.then(|| self.checks.pre_votes.entry((at, group)).or_default());
         let hearing = Hearing::begin(process.node(), group, message, pre_vote)?;
         let (replica, hosted) = (process.engine.node().replica(group)?, process.groups.get_mut(&group)?);
@@ -244,7 +244,7 @@ impl<M: StateMachine> World<M> {
             hosted.led_at = self.now;
         }
         let answers =
-            matches!(message.body, Body::AppendReply(_) | Body::BeatReply(_) | Body::SnapshotReply(_));
+            matches!(message.body, Body::AppendReply(_) | Body::HeartbeatReply(_) | Body::SnapshotReply(_));
         // A replica that lacks entries also asks earlier members, whose host may have another replica by now.
         if answers && message.to == replica.id() && message.term == replica.role().term {
             hosted.answered.insert(message.from, self.now);
@@ -314,16 +314,18 @@ impl<M: StateMachine> World<M> {
 /// Whether a crash around this message is of interest.
 fn matters(body: &Body) -> bool {
     match body {
-        Body::VoteReply(_) | Body::AppendReply(_) | Body::SnapshotReply(_) | Body::TimeoutNow(_) => true,
-        Body::VoteAsk(_)
+        Body::RequestVoteReply(_) | Body::AppendReply(_) | Body::SnapshotReply(_) | Body::TimeoutNow(_) => {
+            true
+        }
+        Body::RequestVote(_)
         | Body::Append(_)
-        | Body::Beat(_)
-        | Body::BeatReply(_)
+        | Body::Heartbeat(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotChunk(_)
         | Body::LogStart(_)
         | Body::Delegate(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_) => false,
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_) => false,
     }
 }
 
@@ -332,14 +334,14 @@ fn comes_from_leader(body: &Body) -> bool {
     match body {
         Body::SnapshotChunk(chunk) => !chunk.delegated,
         Body::Append(append) => !append.gives_back(),
-        Body::Beat(_) | Body::LogStart(_) | Body::ReadReply(_) | Body::TimeoutNow(_) => true,
-        Body::VoteAsk(_)
-        | Body::VoteReply(_)
+        Body::Heartbeat(_) | Body::LogStart(_) | Body::ReadIndexReply(_) | Body::TimeoutNow(_) => true,
+        Body::RequestVote(_)
+        | Body::RequestVoteReply(_)
         | Body::AppendReply(_)
-        | Body::BeatReply(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
-        | Body::ReadAsk(_) => false,
+        | Body::ReadIndex(_) => false,
     }
 }
 

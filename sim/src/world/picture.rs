@@ -6,7 +6,7 @@ use std::time::Duration;
 use kotoba_db_cluster::{
     host::engine::Content,
     multiraft::{GroupMessage, Pulse},
-    raft::{AppendOutcome, Ballot, Body, CampaignReason, Delegate, GroupId, Message, RoleKind},
+    raft::{AppendOutcome, Body, CampaignReason, Delegate, GroupId, Message, RoleKind, VoteKind},
 };
 
 use super::{World, event::Event, network::LinkState, packet::Packet};
@@ -96,7 +96,7 @@ impl<M: StateMachine> World<M> {
                     messages => Detail::Message {
                         group: None,
                         term: messages.first().map(|message| message.message.term).unwrap_or_default(),
-                        of: MessageKind::Beats,
+                        of: MessageKind::Heartbeats,
                     },
                 };
                 let said = match messages.as_slice() {
@@ -113,17 +113,17 @@ impl<M: StateMachine> World<M> {
 
 fn detail_of(GroupMessage { group, message }: &GroupMessage) -> Detail {
     let of = match &message.body {
-        Body::VoteAsk(_) => MessageKind::VoteAsk,
-        Body::VoteReply(_) => MessageKind::VoteReply,
+        Body::RequestVote(_) => MessageKind::RequestVote,
+        Body::RequestVoteReply(_) => MessageKind::RequestVoteReply,
         Body::Append(_) => MessageKind::Append,
         Body::AppendReply(_) => MessageKind::AppendReply,
-        Body::Beat(_) => MessageKind::Beat,
-        Body::BeatReply(_) => MessageKind::BeatReply,
+        Body::Heartbeat(_) => MessageKind::Heartbeat,
+        Body::HeartbeatReply(_) => MessageKind::HeartbeatReply,
         Body::SnapshotChunk(_) | Body::LogStart(_) | Body::Delegate(_) => MessageKind::SnapshotChunk,
         Body::SnapshotReply(_) => MessageKind::SnapshotReply,
         Body::TimeoutNow(_) => MessageKind::TimeoutNow,
-        Body::ReadAsk(_) => MessageKind::ReadAsk,
-        Body::ReadReply(_) => MessageKind::ReadReply,
+        Body::ReadIndex(_) => MessageKind::ReadIndex,
+        Body::ReadIndexReply(_) => MessageKind::ReadIndexReply,
     };
     Detail::Message { group: Some(*group), term: message.term, of }
 }
@@ -132,10 +132,10 @@ fn detail_of(GroupMessage { group, message }: &GroupMessage) -> Detail {
 fn told(GroupMessage { group, message }: &GroupMessage) -> String {
     let Message { from, to: _, term, body } = message;
     let said = match body {
-        Body::VoteAsk(ask) => {
+        Body::RequestVote(ask) => {
             let what = match ask.ballot {
-                Ballot::Pre => "would you vote for me",
-                Ballot::Real => "vote for me",
+                VoteKind::PreVote => "would you vote for me",
+                VoteKind::Vote => "vote for me",
             };
             let why = match ask.reason {
                 CampaignReason::LeaderLost => "",
@@ -143,10 +143,10 @@ fn told(GroupMessage { group, message }: &GroupMessage) -> String {
             };
             format!("{what} in {}? My log ends at {}{why}", ask.campaign_term, ask.last)
         }
-        Body::VoteReply(reply) => {
+        Body::RequestVoteReply(reply) => {
             let pre_vote = match reply.ballot {
-                Ballot::Pre => "a pre-",
-                Ballot::Real => "",
+                VoteKind::PreVote => "a pre-",
+                VoteKind::Vote => "",
             };
             let word = if reply.granted { "yes" } else { "no" };
             format!("{word}, to {pre_vote}vote in {}", reply.campaign_term)
@@ -165,20 +165,20 @@ fn told(GroupMessage { group, message }: &GroupMessage) -> String {
             AppendOutcome::Accepted(index) => format!("I have everything up to {index}"),
             AppendOutcome::Rejected { prev, hint } => format!("I do not have {prev}, maybe {hint}"),
         },
-        Body::Beat(beat) => {
-            let promise = beat.promise.map_or(String::new(), |promise| {
+        Body::Heartbeat(heartbeat) => {
+            let promise = heartbeat.promise.map_or(String::new(), |promise| {
                 format!("; do you promise to elect nobody for {:?}?", promise.duration())
             });
-            let silence = match beat.silence {
+            let silence = match heartbeat.silence {
                 Duration::ZERO => String::new(),
                 silence => format!("; I shall be silent for {silence:?}"),
             };
             format!(
                 "heartbeat, committed {}, sent {}, {}{promise}{silence}",
-                beat.commit, beat.sent, beat.round
+                heartbeat.commit, heartbeat.sent, heartbeat.round
             )
         }
-        Body::BeatReply(reply) => {
+        Body::HeartbeatReply(reply) => {
             let equal = reply.verified.map_or(String::new(), |verified| format!(", equal up to {verified}"));
             let promised = if reply.promised { "; I promise" } else { "" };
             format!("heartbeat answered, {}{equal}{promised}", reply.round)
@@ -200,8 +200,8 @@ fn told(GroupMessage { group, message }: &GroupMessage) -> String {
             format!("stored the snapshot at {} up to byte {}", reply.position, reply.next_offset)
         }
         Body::TimeoutNow(ask) => format!("take over, if you have everything up to {}", ask.last),
-        Body::ReadAsk(ask) => format!("at which index may I read? ({})", ask.question.number),
-        Body::ReadReply(reply) => match reply.index {
+        Body::ReadIndex(ask) => format!("at which index may I read? ({})", ask.question.number),
+        Body::ReadIndexReply(reply) => match reply.index {
             Some(index) => format!("read at {index} ({})", reply.question.number),
             None => format!("not confirmed ({})", reply.question.number),
         },

@@ -145,7 +145,7 @@ impl<M: StateMachine> World<M> {
             NodeOutput::Send { peer, message } => self.send(at, peer, message),
             NodeOutput::Pulse { peer, pulse } => {
                 for GroupMessage { group, message } in &pulse.messages {
-                    if matches!(&message.body, Body::Beat(beat) if !beat.silence.is_zero()) {
+                    if matches!(&message.body, Body::Heartbeat(heartbeat) if !heartbeat.silence.is_zero()) {
                         self.situations.count(Situation::Rested);
                         self.check_hibernation(at, *group, message);
                         self.maybe_end_silently(at);

@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::{fmt, time::Duration};
 
 use super::{
-    Duty, GroupDescriptor, MetaState,
+    GroupDescriptor, MemberRole, MetaState,
     gossip::{Health, MemberLiveness},
     health::Sickness,
 };
@@ -83,7 +83,7 @@ impl Observation<'_> {
     pub fn obstacle(&self) -> Option<Obstacle> {
         let voters = || {
             let members = self.state.active();
-            members.filter(|(peer, member)| member.duty == Duty::Vote && !self.absent.contains(peer))
+            members.filter(|(peer, member)| member.role == MemberRole::Voter && !self.absent.contains(peer))
         };
         let missing = voters().filter(|(peer, _)| self.presence_of(*peer) != Presence::Healthy).count();
         let lacks_majority = |group: &GroupDescriptor| {
@@ -146,7 +146,7 @@ impl AbsenceDetector {
 
     /// Advances the timers by `elapsed`.
     pub fn tick(&mut self, elapsed: Duration, seen: &Observation<'_>) {
-        self.members.retain(|peer, _| seen.state.duty_of(*peer).is_some());
+        self.members.retain(|peer, _| seen.state.role_of(*peer).is_some());
         let (obstacle, probation_max) = (seen.obstacle(), self.probation(DOUBLINGS_MAX));
         for (peer, _) in seen.state.active() {
             let timers = self.members.entry(peer).or_default();

@@ -239,7 +239,7 @@ impl MetaCommand {
             | Self::UpdateAddress { .. }
             | Self::AnnounceNode { .. }
             | Self::AddNode { .. }
-            | Self::AssignDuty { .. }
+            | Self::AssignRole { .. }
             | Self::RemoveNode { .. }
             | Self::ReplaceReplica { .. }
             | Self::AssignZone { .. } => 0,

@@ -5,7 +5,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Duty, Incarnation, MOVES_PER_NODE_MAX, NODES_MAX, NodeId};
+use super::{Incarnation, MOVES_PER_NODE_MAX, MemberRole, NODES_MAX, NodeId};
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
 /// A change of the meta group's state, as it enters the log. New commands are added at the end: the
@@ -44,7 +44,7 @@ pub enum MetaCommand {
         /// Its `HOST:PORT`.
         address: String,
         /// What it will be there for.
-        duty: Duty,
+        role: MemberRole,
     },
     /// A new node joins. Answered by [`MetaOutcome::Member`], however often it is repeated.
     AddNode {
@@ -57,11 +57,11 @@ pub enum MetaCommand {
     },
     /// An operator wants a node to do something else. To let one leave that was only announced takes
     /// the announcement back.
-    AssignDuty {
+    AssignRole {
         /// The node.
         node_id: NodeId,
         /// What it is there for from now on.
-        duty: Duty,
+        role: MemberRole,
         /// Copies of each partition the operator is content with, where fewer nodes are left than the
         /// replication factor asks for.
         copies_min: u32,
@@ -166,7 +166,7 @@ pub enum MetaRefusal {
         /// Voters it could have.
         possible: u32,
     },
-    /// A node is named twice, or one whose duty is another, or a node would not follow the meta group.
+    /// A node is named twice, or one whose role is another, or a node would not follow the meta group.
     Misplaced,
     /// The node is not to leave, or still takes part in this many groups.
     StillNeeded {

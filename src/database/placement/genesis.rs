@@ -14,7 +14,7 @@ use kotoba_base::{InsertAll as _, limits::PARTITIONS_MAX};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
-    ClusterId, Duty, GroupDescriptor, HashRing, Incarnation, META_VOTERS_MAX, Member, MemberStatus,
+    ClusterId, GroupDescriptor, HashRing, Incarnation, META_VOTERS_MAX, Member, MemberRole, MemberStatus,
     MetaState, NODES_MAX, NodeId, PartitionId, PartitionMap, REPLICATION_FACTOR_MAX, ReplicaPlace,
     meta::check_address,
 };
@@ -126,7 +126,7 @@ impl Member {
             address: member.address.clone(),
             incarnation: member.incarnation,
             status: MemberStatus::Active,
-            duty: Duty::Vote,
+            role: MemberRole::Voter,
         }
     }
 }

@@ -60,7 +60,7 @@ pub use database::GroupIdExt;
 pub use genesis::{GenesisError, GenesisMember};
 pub use ids::{ClusterId, Incarnation, NodeId, PartitionId};
 pub use map::{GroupDescriptor, PartitionMap, ReplicaPlace};
-pub use member::{Announcement, Duty, Member, MemberStatus};
+pub use member::{Announcement, Member, MemberRole, MemberStatus};
 pub use meta::MetaState;
 pub use meta_group::{LevelCommand, LevelRefusal, MetaGroup};
 pub use plan::{Outstanding, Plan};

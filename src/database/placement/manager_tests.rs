@@ -4,7 +4,7 @@ use std::{
 };
 
 use super::*;
-use crate::{Duty, Incarnation, MetaCommand, genesis::tests::members};
+use crate::{Incarnation, MemberRole, MetaCommand, genesis::tests::members};
 
 /// The manager's futures never wait: one poll must do.
 fn now<F: Future>(future: F) -> F::Output {
@@ -94,13 +94,13 @@ fn a_newcomer_on_the_ring_of_a_cluster_is_proposed_and_not_routed_to() {
 #[test]
 fn the_ring_follows_the_members_that_vote() {
     let (manager, mut state) = cluster(4, 3);
-    let leave = |node: &str, duty| MetaCommand::AssignDuty { node_id: node.into(), duty, copies_min: 3 };
-    state.apply(leave("node-2", Duty::Rest));
+    let leave = |node: &str, role| MetaCommand::AssignRole { node_id: node.into(), role, copies_min: 3 };
+    state.apply(leave("node-2", MemberRole::Drained));
     manager.adopt(&state).expect("there is room");
     let plan = now(manager.rebalance()).expect("there are nodes");
     assert!(!plan.is_empty());
     assert!(plan.moves.iter().all(|planned| planned.remove == ["node-2".into()]), "{plan:?}");
-    state.apply(leave("node-2", Duty::Vote));
+    state.apply(leave("node-2", MemberRole::Voter));
     manager.adopt(&state).expect("there is room");
     assert!(now(manager.rebalance()).expect("there are nodes").is_empty());
 }

@@ -19,7 +19,7 @@ pub struct Member {
     /// Whether it still counts.
     pub status: MemberStatus,
     /// What the node is there for.
-    pub duty: Duty,
+    pub role: MemberRole,
 }
 
 /// Whether a data directory still counts.
@@ -35,24 +35,24 @@ pub enum MemberStatus {
 
 /// What a node is there for, as its operator wants it. The partitions follow, one move after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Duty {
+pub enum MemberRole {
     /// It takes its share of the partitions; its replicas vote.
-    Vote,
+    Voter,
     /// It holds a copy of every partition, for reads. Nothing waits for it, and it never leads.
-    Learn,
+    Learner,
     /// It holds no partition and stays a member.
-    Rest,
+    Drained,
     /// It holds no partition, and is a member no more as soon as that is so.
-    Leave,
+    Leaving,
 }
 
-impl fmt::Display for Duty {
+impl fmt::Display for MemberRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Vote => "vote",
-            Self::Learn => "learn",
-            Self::Rest => "rest",
-            Self::Leave => "leave",
+            Self::Voter => "vote",
+            Self::Learner => "learn",
+            Self::Drained => "rest",
+            Self::Leaving => "leave",
         })
     }
 }
@@ -63,5 +63,5 @@ pub struct Announcement {
     /// The only `HOST:PORT` it may join from.
     pub address: String,
     /// What it will be there for.
-    pub duty: Duty,
+    pub role: MemberRole,
 }

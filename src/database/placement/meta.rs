@@ -26,7 +26,7 @@ use alloc::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ADDRESS_BYTES_MAX, Announcement, ClusterId, Duty, Incarnation, Member, MemberStatus, MetaCommand,
+    ADDRESS_BYTES_MAX, Announcement, ClusterId, Incarnation, Member, MemberRole, MemberStatus, MetaCommand,
     MetaOutcome, MetaRefusal, NodeId, PartitionMap, tie_breaker::Kind,
 };
 use crate::PeerIdExt as _;
@@ -70,14 +70,14 @@ impl MetaState {
             }
             MetaCommand::UpdateAddress { peer, address } => self.update_address(peer, address).map(done),
             MetaCommand::GroupChanged { group, members } => self.forget_retired(group, &members).map(done),
-            MetaCommand::AnnounceNode { node_id, address, duty } => {
-                self.announce_node(node_id, Announcement { address, duty }).map(done)
+            MetaCommand::AnnounceNode { node_id, address, role } => {
+                self.announce_node(node_id, Announcement { address, role }).map(done)
             }
             MetaCommand::AddNode { node_id, address, incarnation } => {
                 self.add_node(&node_id, address, incarnation, Kind::Data).map(MetaOutcome::Member)
             }
-            MetaCommand::AssignDuty { node_id, duty, copies_min } => {
-                self.assign_duty(&node_id, duty, copies_min, absent).map(done)
+            MetaCommand::AssignRole { node_id, role, copies_min } => {
+                self.assign_role(&node_id, role, copies_min, absent).map(done)
             }
             MetaCommand::Place { group, voters, learners } => {
                 self.place(group, &voters, &learners, absent).map(done)
@@ -114,14 +114,14 @@ impl MetaState {
 
     /// The members whose replicas vote and hold data, or will.
     pub fn voting(&self) -> impl Iterator<Item = (PeerId, &Member)> {
-        self.active().filter(|(peer, member)| member.duty == Duty::Vote && !peer.is_tie_breaker())
+        self.active().filter(|(peer, member)| member.role == MemberRole::Voter && !peer.is_tie_breaker())
     }
 
     /// What `peer` is there for, where it is a member that counts.
     #[must_use]
-    pub fn duty_of(&self, peer: PeerId) -> Option<Duty> {
+    pub fn role_of(&self, peer: PeerId) -> Option<MemberRole> {
         let member = self.members.get(&peer).filter(|member| member.status == MemberStatus::Active);
-        member.map(|member| member.duty)
+        member.map(|member| member.role)
     }
 
     /// The node's current data directory.

@@ -161,7 +161,7 @@ impl MetaGroup {
     /// The same with these members absent, as far as the state and the level allow it.
     #[doc(hidden)]
     pub fn with_absent(self, mut absent: BTreeSet<PeerId>) -> Self {
-        absent.retain(|peer| self.level >= FeatureLevel::AVAILABILITY && self.state.duty_of(*peer).is_some());
+        absent.retain(|peer| self.level >= FeatureLevel::AVAILABILITY && self.state.role_of(*peer).is_some());
         Self { absent, ..self }
     }
 
@@ -244,7 +244,7 @@ impl MetaGroup {
                 Some(Ok(added.map_or_else(MetaOutcome::Refused, MetaOutcome::Member)))
             }
             LevelCommand::SetAbsent { .. } if self.level < FeatureLevel::AVAILABILITY => None,
-            LevelCommand::SetAbsent { peer, .. } if self.state.duty_of(peer).is_none() => {
+            LevelCommand::SetAbsent { peer, .. } if self.state.role_of(peer).is_none() => {
                 Some(Ok(MetaOutcome::Refused(MetaRefusal::UnknownPeer)))
             }
             LevelCommand::SetAbsent { peer, absent } => {
@@ -273,7 +273,7 @@ impl MetaGroup {
             return Err(LevelRefusal::Joiner { needed: self.level });
         }
         let outcome = self.state.apply_with_absent(command, &self.absent);
-        self.absent.retain(|peer| self.state.duty_of(*peer).is_some());
+        self.absent.retain(|peer| self.state.role_of(*peer).is_some());
         Ok(outcome)
     }
 

@@ -20,9 +20,9 @@ use alloc::{
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 
 use super::{
-    Duty, GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaCommand, MetaState, NodeId,
-    PartitionId, ReplicaPlace, balance, capacity::Capacities, database::Directory, genesis::META_RING_KEY,
-    tie_breaker::Kind,
+    GroupDescriptor, HashRing, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MemberRole, MetaCommand, MetaState,
+    NodeId, PartitionId, ReplicaPlace, balance, capacity::Capacities, database::Directory,
+    genesis::META_RING_KEY, tie_breaker::Kind,
 };
 use crate::{GroupIdExt as _, PeerIdExt as _};
 use kotoba_consensus::raft::{GroupId, PeerId};
@@ -80,8 +80,11 @@ impl<'a> Plan<'a> {
         let names = state.voting().map(|(_, member)| member.node.clone());
         let ring = HashRing::of(names).expect("members have valid names and are few enough");
         let peers = state.voting().map(|(peer, member)| (&member.node, peer)).insert_all();
-        let learners =
-            state.active().filter(|(_, member)| member.duty == Duty::Learn).map(|(peer, _)| peer).collect();
+        let learners = state
+            .active()
+            .filter(|(_, member)| member.role == MemberRole::Learner)
+            .map(|(peer, _)| peer)
+            .collect();
         Self {
             state,
             ring,
@@ -249,7 +252,7 @@ impl Plan<'_> {
     fn tie_breaker(&self, group: GroupId) -> Option<PeerId> {
         let willing = self.state.active().filter(|(peer, member)| {
             peer.is_tie_breaker()
-                && member.duty == Duty::Vote
+                && member.role == MemberRole::Voter
                 && (!self.absent.contains(peer) || self.absent_holders(group).contains(peer))
         });
         willing.min_by_key(|(peer, member)| (self.absent.contains(peer), &member.node)).map(|(peer, _)| peer)

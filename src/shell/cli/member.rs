@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::sleep;
 
 use super::{
-    args::{AddMemberArgs, DutyArgs, MemberCommand, MembersArgs, Output},
+    args::{AddMemberArgs, MemberCommand, MemberRoleArgs, MembersArgs, Output},
     connect::connect,
     output::{self, columns, row},
     progress::Progress,
@@ -27,10 +27,10 @@ pub(super) async fn run(command: MemberCommand) -> Result<ExitCode, ClusterError
     match command {
         MemberCommand::List(args) => list(args).await,
         MemberCommand::Add(args) => add(args).await,
-        MemberCommand::Drain(args) => assign(args.duty, v1::Duty::Rest, args.replicas).await,
-        MemberCommand::Remove(args) => assign(args.duty, v1::Duty::Leave, args.replicas).await,
-        MemberCommand::Promote(args) => assign(args, v1::Duty::Vote, None).await,
-        MemberCommand::Demote(args) => assign(args.duty, v1::Duty::Learn, args.replicas).await,
+        MemberCommand::Drain(args) => assign(args.role, v1::MemberRole::Drained, args.replicas).await,
+        MemberCommand::Remove(args) => assign(args.role, v1::MemberRole::Leaving, args.replicas).await,
+        MemberCommand::Promote(args) => assign(args, v1::MemberRole::Voter, None).await,
+        MemberCommand::Demote(args) => assign(args.role, v1::MemberRole::Learner, args.replicas).await,
         MemberCommand::Repair(args) => repair(args).await,
     }
 }
@@ -57,8 +57,8 @@ async fn list(args: MembersArgs) -> Result<ExitCode, ClusterError> {
 
 async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect).await?;
-    let duty = if args.learner { v1::Duty::Learn } else { v1::Duty::Vote };
-    let cluster = client.announce(&args.node_id, &args.address, duty).await?;
+    let role = if args.learner { v1::MemberRole::Learner } else { v1::MemberRole::Voter };
+    let cluster = client.announce(&args.node_id, &args.address, role).await?;
     let known = cluster.nodes.iter().find(|node| node.id == args.node_id).and_then(routes::address_of);
     let is_member = known.is_some();
     if let Some(address) = known.filter(|address| *address != args.address) {
@@ -76,7 +76,7 @@ async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     let (node_id, done) = (&args.node_id, Done::Answers);
     let watch = Watch { client: &client, node_id, what: "receives", expected: &expected, done };
     // The approval of an emptied member is for the directory that answers at its address, so it is repeated until one does.
-    let approve = async || client.announce(&args.node_id, &args.address, duty).await.map(drop);
+    let approve = async || client.announce(&args.node_id, &args.address, role).await.map(drop);
     let approving = async {
         loop {
             sleep(LOOK).await;
@@ -91,19 +91,23 @@ async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     if is_member { approve().await.map(|()| finished) } else { Ok(finished) }
 }
 
-async fn assign(args: DutyArgs, duty: v1::Duty, replicas: Option<u32>) -> Result<ExitCode, ClusterError> {
+async fn assign(
+    args: MemberRoleArgs,
+    role: v1::MemberRole,
+    replicas: Option<u32>,
+) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect).await?;
-    client.assign_duty(&args.node_id, duty, replicas.unwrap_or(0)).await?;
-    let what = match duty {
-        v1::Duty::Vote | v1::Duty::Learn => "receives",
-        v1::Duty::Rest | v1::Duty::Leave => "hands over",
+    client.assign_duty(&args.node_id, role, replicas.unwrap_or(0)).await?;
+    let what = match role {
+        v1::MemberRole::Voter | v1::MemberRole::Learner => "receives",
+        v1::MemberRole::Drained | v1::MemberRole::Leaving => "hands over",
     };
     let (node_id, expected) = (&args.node_id, "it has not joined yet");
     let watch = Watch { client: &client, node_id, what, expected, done: Done::Holds };
     finish(&watch, args.wait.no_wait, args.output.output).await
 }
 
-async fn repair(args: DutyArgs) -> Result<ExitCode, ClusterError> {
+async fn repair(args: MemberRoleArgs) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect).await?;
     let status = client.status().await?;
     let rows = status.nodes.iter().filter(|node| node.id == args.node_id).flat_map(|node| &node.partitions);
@@ -175,7 +179,7 @@ impl Watch<'_> {
             if member.state == "announced" {
                 tell(&mut told, self.expected);
             } else if left == 0
-                && member.duty() != v1::Duty::Leave
+                && member.role() != v1::MemberRole::Leaving
                 && (self.done == Done::Holds || member.state == "up")
             {
                 return Ok(Some(member));
@@ -205,7 +209,7 @@ fn member_json(member: &v1::Member) -> Json {
         "id": member.id,
         "address": member.address,
         "zone": member.zone,
-        "role": role(member.duty()),
+        "role": role_name(member.role()),
         "state": member.state,
         "health": member.health,
         "voters": member.votes,
@@ -213,7 +217,6 @@ fn member_json(member: &v1::Member) -> Json {
         "to_receive": member.to_receive,
         "to_give": member.to_give,
         // What the first release called role, voters and learners.
-        "duty": duty(member.duty()),
         "votes": member.votes,
         "copies": member.copies,
     })
@@ -237,7 +240,7 @@ fn table(members: &[v1::Member]) -> String {
             member.id,
             member.address,
             if member.zone.is_empty() { "-" } else { &member.zone },
-            role(member.duty()),
+            role_name(member.role()),
             member.state,
             member.votes,
             member.copies,
@@ -249,20 +252,11 @@ fn table(members: &[v1::Member]) -> String {
     columns(&std::iter::once(head).chain(members.iter().map(member)).collect::<Vec<_>>())
 }
 
-const fn role(duty: v1::Duty) -> &'static str {
-    match duty {
-        v1::Duty::Vote => "voter",
-        v1::Duty::Learn => "learner",
-        v1::Duty::Rest => "drained",
-        v1::Duty::Leave => "leaving",
-    }
-}
-
-const fn duty(duty: v1::Duty) -> &'static str {
-    match duty {
-        v1::Duty::Vote => "vote",
-        v1::Duty::Learn => "learn",
-        v1::Duty::Rest => "rest",
-        v1::Duty::Leave => "leave",
+const fn role_name(role: v1::MemberRole) -> &'static str {
+    match role {
+        v1::MemberRole::Voter => "voter",
+        v1::MemberRole::Learner => "learner",
+        v1::MemberRole::Drained => "drained",
+        v1::MemberRole::Leaving => "leaving",
     }
 }

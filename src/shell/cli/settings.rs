@@ -168,7 +168,7 @@ macro_rules! table {
 
 table!(RaftTable for RaftTuning {
     heartbeat_interval: Span, election_timeout: Span, hibernation: Span,
-    #[serde(alias = "election_delay")] hesitation: Span,
+    #[serde(alias = "hesitation")] election_delay: Span,
     keep_bytes: u64, lease_promise: Span, clock_drift_ppm: u32,
 });
 table!(LogTable for LogTuning {
@@ -560,7 +560,7 @@ mod tests {
         assert_eq!(settings.tuning.log.segment_bytes, 8 << 20);
         for name in ["hesitation", "election_delay"] {
             let settings = with(&format!("[raft]\n{name} = \"50ms\"\n")).unwrap();
-            assert_eq!(settings.tuning.raft.hesitation, Duration::from_millis(50), "{name}");
+            assert_eq!(settings.tuning.raft.election_delay, Duration::from_millis(50), "{name}");
         }
         let comparing = with("[replication]\nfull_sync_interval = \"0s\"\n").unwrap();
         assert_eq!(comparing.replication.full_sync_interval, Duration::ZERO);

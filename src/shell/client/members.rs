@@ -26,10 +26,10 @@ impl Client {
         &self,
         node_id: &str,
         address: &str,
-        duty: v1::Duty,
+        role: v1::MemberRole,
     ) -> Result<v1::ClusterConfig, ClusterError> {
         let node = v1::NodeId { id: node_id.into(), address: address.into(), ..v1::NodeId::default() };
-        let request = v1::JoinRequest { node: Some(node), duty: duty.into(), ..v1::JoinRequest::default() };
+        let request = v1::JoinRequest { node: Some(node), role: role.into(), ..v1::JoinRequest::default() };
         let call = |mut service: Service| {
             let request = request.clone();
             async move { service.join_cluster(request).await }
@@ -60,10 +60,10 @@ impl Client {
     pub async fn assign_duty(
         &self,
         node_id: &str,
-        duty: v1::Duty,
+        role: v1::MemberRole,
         copies_min: u32,
     ) -> Result<(), ClusterError> {
-        let request = v1::AssignDutyRequest { node_id: node_id.into(), duty: duty.into(), copies_min };
+        let request = v1::AssignDutyRequest { node_id: node_id.into(), role: role.into(), copies_min };
         let call = |mut service: Service| {
             let request = request.clone();
             async move { service.assign_duty(request).await }

@@ -9,7 +9,7 @@ use std::{
 use kotoba_base::{InsertAll as _, level::FeatureLevel};
 use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_placement::{
-    Duty, MetaState,
+    MemberRole, MetaState,
     health::{Detector, DiskSample, Measurements, Probe, TICK},
 };
 use kotoba_rpc::{
@@ -68,7 +68,7 @@ impl Monitor {
 
     fn follow_members(&mut self, meta: &MetaState) {
         let is_member =
-            |peer, address: &str| meta.duty_of(peer).is_some() && meta.members[&peer].address == address;
+            |peer, address: &str| meta.role_of(peer).is_some() && meta.members[&peer].address == address;
         for (_, (address, _)) in self.probers.extract_if(.., |peer, (address, _)| !is_member(*peer, address))
         {
             self.channels.reroute(&address, None);
@@ -94,7 +94,7 @@ impl Monitor {
             links: links.insert_all(),
             voters: meta
                 .active()
-                .filter(|(_, member)| member.duty != Duty::Learn)
+                .filter(|(_, member)| member.role != MemberRole::Learner)
                 .map(|(peer, _)| peer)
                 .insert_all(),
             disk: if shared.disk_full.load(Relaxed) { DiskSample::Full } else { flushes },

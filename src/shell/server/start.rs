@@ -221,8 +221,8 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     plan.founding_refusal = protection::founding_refusal(&config).map(|error| error.what());
     plan.has_fixed_port = config.listen.port() != 0;
     let hello = LocalHello::new(&identity, key, own_address.clone(), plan.addresses(), partitions, factor);
-    if !config.tuning.raft.hesitation.is_zero() {
-        hello.hesitate();
+    if !config.tuning.raft.election_delay.is_zero() {
+        hello.set_election_delay();
     }
     hello.offer(config.max_feature_level);
     #[cfg(not(madsim))]

@@ -562,14 +562,18 @@ pub(super) fn tuning(profile: &Profile, node: u8, small: Option<SmallStorage>) -
         return defaults;
     }
     let shared = &profile.shared;
-    let hesitates = node % 2 == 1;
+    let has_election_delay = node % 2 == 1;
     let mut tuning = Tuning {
         raft: RaftTuning {
             heartbeat_interval: shared.heartbeat,
             election_timeout: shared.election,
             keep_bytes: shared.retained_bytes,
             hibernation: shared.hibernation.unwrap_or_default(),
-            hesitation: if hesitates { shared.hesitation.min(shared.election) } else { Duration::ZERO },
+            election_delay: if has_election_delay {
+                shared.election_delay.min(shared.election)
+            } else {
+                Duration::ZERO
+            },
             ..RaftTuning::default()
         },
         ..Tuning::default()

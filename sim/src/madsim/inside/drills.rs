@@ -400,7 +400,7 @@ impl Drills {
     /// A node gives up its partitions, keeps nothing of them, and gets them back.
     async fn move_replicas(&self, victim: &Machine) -> Result<(), Failure> {
         self.trap(victim, &[Site::Log, Site::StoreFlush]);
-        if self.client.assign_duty(&victim.name(), v1::Duty::Rest, 1).await.is_ok() {
+        if self.client.assign_duty(&victim.name(), v1::MemberRole::Drained, 1).await.is_ok() {
             self.cluster.note("nodes-drained", &victim.name());
         }
         self.await_trap(Duration::from_millis(400)).await;

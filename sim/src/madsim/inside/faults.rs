@@ -33,7 +33,7 @@ const LEFT_OUT: [Kind; 1] = [
 ];
 
 /// How often an operator wanted a node for something else.
-const DUTIES: &str = "duties-assigned";
+const ROLES: &str = "roles-assigned";
 /// Disk operations within which a machine crashes that is to crash inside one.
 const OPERATIONS: u64 = 30;
 /// A node whose disk failed or changed is started again within this time.
@@ -148,14 +148,14 @@ impl Chaos {
         let nodes = self.cluster.nodes();
         let drawn = self.dice.below(Topic::Members, 0, nodes.len() as u64);
         let machine = &nodes[usize::try_from(drawn).expect("few nodes")];
-        let duty = match self.dice.below(Topic::Members, 0, 4) {
-            0 | 1 => v1::Duty::Vote,
-            2 => v1::Duty::Rest,
-            _ => v1::Duty::Learn,
+        let role = match self.dice.below(Topic::Members, 0, 4) {
+            0 | 1 => v1::MemberRole::Voter,
+            2 => v1::MemberRole::Drained,
+            _ => v1::MemberRole::Learner,
         };
-        self.cluster.note(DUTIES, &format!("{} is to {duty:?}", machine.name()));
+        self.cluster.note(ROLES, &format!("{} is to {role:?}", machine.name()));
         let copies_min = if self.dice.below(Topic::Members, 0, 2) == 0 { 3 } else { 1 };
-        self.operator.assign(machine, duty, copies_min);
+        self.operator.assign(machine, role, copies_min);
     }
 
     fn note(&self, situation: Situation, what: &str) {
@@ -223,7 +223,7 @@ impl Chaos {
     /// Whether what a machine's disk holds may be lost now.
     fn may_harm(&self, machine: &Machine) -> bool {
         // Where an operator has partitions moved, one may be about to come to whoever is harmed, and leave the others.
-        if self.cluster.count_of(DUTIES) > 0 {
+        if self.cluster.count_of(ROLES) > 0 {
             return false;
         }
         let may = self.cluster.is_up(machine) && self.overseer.gets_by_without(machine.id);

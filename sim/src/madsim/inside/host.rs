@@ -177,7 +177,7 @@ fn matters(moment: &Moment<'_>) -> bool {
     match output {
         NodeOutput::Send { message, .. } => matches!(
             message.message.body,
-            Body::VoteReply(_) | Body::AppendReply(_) | Body::SnapshotReply(_) | Body::TimeoutNow(_)
+            Body::RequestVoteReply(_) | Body::AppendReply(_) | Body::SnapshotReply(_) | Body::TimeoutNow(_)
         ),
         NodeOutput::Group { output: Output::RoleChanged(report), .. } => report.role == RoleKind::Leader,
         NodeOutput::Group { .. } | NodeOutput::Pulse { .. } => false,

@@ -1,4 +1,4 @@
-//! An operator who gives nodes other duties while everything breaks, and wants all of them back at the end.
+//! An operator who gives nodes other roles while everything breaks, and wants all of them back at the end.
 //!
 //! The cluster moves its partitions by itself then: it adds learners, promotes them, changes several voters
 //! at once and removes others, on nodes that come and go.
@@ -29,13 +29,13 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    /// Gives a node another duty, as long as so many copies of each partition are left. Whether that comes to
+    /// Gives a node another role, as long as so many copies of each partition are left. Whether that comes to
     /// anything is part of the run.
-    pub(super) fn assign(&self, machine: &Machine, duty: v1::Duty, copies_min: u32) {
+    pub(super) fn assign(&self, machine: &Machine, role: v1::MemberRole, copies_min: u32) {
         let (client, name) = (self.client.clone(), machine.name());
         self.machine.spawn(async move {
-            if let Err(error) = client.assign_duty(&name, duty, copies_min).await {
-                tracing::info!(target: "kotoba_sim", "{name} is not to {duty:?}: {error}");
+            if let Err(error) = client.assign_duty(&name, role, copies_min).await {
+                tracing::info!(target: "kotoba_sim", "{name} is not to {role:?}: {error}");
             }
         });
     }
@@ -66,12 +66,12 @@ impl Operator {
     }
 }
 
-/// Gives back their duty to those that lack it. Returns what is still to be done.
+/// Gives back their role to those that lack it. Returns what is still to be done.
 pub(super) async fn look(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
     let members = client.members().await?.members;
     for name in names {
-        if !members.iter().any(|member| member.id == *name && member.duty() == v1::Duty::Vote) {
-            client.assign_duty(name, v1::Duty::Vote, 1).await?;
+        if !members.iter().any(|member| member.id == *name && member.role() == v1::MemberRole::Voter) {
+            client.assign_duty(name, v1::MemberRole::Voter, 1).await?;
             return Ok(Some(format!("{name} did not vote")));
         }
     }

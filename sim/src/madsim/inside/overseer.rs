@@ -508,7 +508,7 @@ impl Overseen {
         self.judge(verdict);
         let leads = match &message.body {
             Body::Append(append) => !append.gives_back(),
-            body => matches!(body, Body::Beat(_)),
+            body => matches!(body, Body::Heartbeat(_)),
         };
         if leads {
             let verdict = self.election_safety.leads(group, message.term, message.from);

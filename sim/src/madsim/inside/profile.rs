@@ -95,7 +95,7 @@ impl Profile {
         shared.election = picker.millis("election", &[200, 200, 300]);
         shared.heartbeat = shared.election / 3;
         shared.hibernation = Some(picker.millis("hibernation", &[0, 1_000, 10_000]));
-        shared.hesitation = picker.millis("hesitation", &[0, 0, 0, 200]);
+        shared.election_delay = picker.millis("hesitation", &[0, 0, 0, 200]);
         shared.retained_bytes = picker.pick("retained bytes", &[1 << 20, 0, 0, 300, 10_000]);
         shared.clients = if transactions { 1 } else { picker.pick("clients", &[4, 2, 6]) };
         shared.think = picker.millis("think", &[10, 30]);

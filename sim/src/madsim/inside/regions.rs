@@ -63,7 +63,7 @@ impl Region {
             B => 100,
             C => 500,
         };
-        RaftTuning { hesitation: Duration::from_millis(delay), ..RaftTuning::default() }
+        RaftTuning { election_delay: Duration::from_millis(delay), ..RaftTuning::default() }
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     let registers = users[0].call(async |client| clients::create_registers(&client).await).await?.0;
     let mut stage = Stage { cluster, users, registers, layout: "voters in A", value: 0 };
 
-    stage.assign(&[("n4", v1::Duty::Learn), ("n5", v1::Duty::Learn)]).await?;
+    stage.assign(&[("n4", v1::MemberRole::Learner), ("n5", v1::MemberRole::Learner)]).await?;
     stage.measure(0).await?;
     stage.lose(B, A, 0..SLACK, 0).await?;
     stage.lose(C, A, 0..SLACK, 0).await?;
@@ -103,7 +103,7 @@ pub(super) async fn play(cluster: &Cluster, certificates: &Certificates) -> Resu
     stage.gossip_over_a_broken_link().await?;
 
     stage.layout = "a voter in each";
-    let (vote, rest) = (v1::Duty::Vote, v1::Duty::Rest);
+    let (vote, rest) = (v1::MemberRole::Voter, v1::MemberRole::Drained);
     stage.assign(&[("n4", vote), ("n5", vote), ("n2", rest), ("n3", rest)]).await?;
     stage.measure(40).await?;
     stage.lose(C, A, 40..40 + SLACK, 40).await?;
@@ -158,9 +158,9 @@ struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    async fn assign(&self, duties: &[(&'static str, v1::Duty)]) -> Result<(), Failure> {
-        for &(node, duty) in duties {
-            self.users[0].call(async move |client| client.assign_duty(node, duty, 0).await).await?;
+    async fn assign(&self, roles: &[(&'static str, v1::MemberRole)]) -> Result<(), Failure> {
+        for &(node, role) in roles {
+            self.users[0].call(async move |client| client.assign_duty(node, role, 0).await).await?;
         }
         sleep(SETTLE).await;
         Ok(())

@@ -3,7 +3,7 @@ use alloc::{format, string::ToString as _, vec};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Announcement, Duty, Incarnation, genesis::tests::members, meta::tests::commands};
+use crate::{Announcement, Incarnation, MemberRole, genesis::tests::members, meta::tests::commands};
 use kotoba_consensus::raft::{PeerId, ReplicaId};
 
 fn cluster() -> MetaState {
@@ -29,12 +29,12 @@ fn golden_bytes_of_a_command_never_change() {
     let command = MetaCommand::GroupChanged { group: GroupId(1), members: vec![ReplicaId(5)] };
     assert_eq!(hex::encode(command.encode()), "0102010105");
     let command =
-        MetaCommand::AnnounceNode { node_id: "n1".into(), address: "h:1".into(), duty: Duty::Learn };
+        MetaCommand::AnnounceNode { node_id: "n1".into(), address: "h:1".into(), role: MemberRole::Learner };
     assert_eq!(hex::encode(command.encode()), "0103026e3103683a3101");
     let (node_id, address, incarnation) = ("n1".into(), "h:1".into(), Incarnation([7; 16]));
     let command = MetaCommand::AddNode { node_id, address, incarnation };
     assert_eq!(hex::encode(command.encode()), "0104026e3103683a3107070707070707070707070707070707");
-    let command = MetaCommand::AssignDuty { node_id: "n1".into(), duty: Duty::Leave, copies_min: 3 };
+    let command = MetaCommand::AssignRole { node_id: "n1".into(), role: MemberRole::Leaving, copies_min: 3 };
     assert_eq!(hex::encode(command.encode()), "0105026e310303");
     let (voters, learners) = (vec![PeerId(1), PeerId(2)], vec![PeerId(3)]);
     let command = MetaCommand::Place { group: GroupId(4), voters, learners };
@@ -111,9 +111,9 @@ fn a_state_that_breaks_a_promise_is_not_decoded() {
         ("unknown replica on its way", |s| s.map.groups[1].changing = vec![ReplicaId(1)]),
         ("a zone of nobody", |s| s.zones = [("node-9".into(), "eu".into())].into()),
         ("a zone without a name", |s| s.zones = [("node-1".into(), String::new())].into()),
-        ("nobody votes", |s| s.members.values_mut().for_each(|member| member.duty = Duty::Learn)),
+        ("nobody votes", |s| s.members.values_mut().for_each(|member| member.role = MemberRole::Learner)),
         ("a member is announced", |s| {
-            let announcement = Announcement { address: "h:1".into(), duty: Duty::Vote };
+            let announcement = Announcement { address: "h:1".into(), role: MemberRole::Voter };
             s.announced.insert("node-1".into(), announcement);
         }),
         ("groups out of order", |s| s.map.groups.swap(1, 2)),

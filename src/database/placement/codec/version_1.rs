@@ -8,8 +8,8 @@ use serde::Deserialize;
 use kotoba_base::InsertAll as _;
 
 use crate::{
-    ClusterId, Duty, GroupDescriptor, Incarnation, Member, MemberStatus, MetaState, NodeId, PartitionMap,
-    ReplicaPlace,
+    ClusterId, GroupDescriptor, Incarnation, Member, MemberRole, MemberStatus, MetaState, NodeId,
+    PartitionMap, ReplicaPlace,
 };
 use kotoba_consensus::raft::{GroupId, PeerId};
 
@@ -68,7 +68,7 @@ impl From<State> for MetaState {
 impl From<OldMember> for Member {
     fn from(member: OldMember) -> Self {
         let OldMember { node, address, incarnation, status } = member;
-        Self { node, address, incarnation, status, duty: Duty::Vote }
+        Self { node, address, incarnation, status, role: MemberRole::Voter }
     }
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    Duty, LevelCommand, MetaCommand, MetaGroup, MetaOutcome, MetaState, Plan, Register,
+    LevelCommand, MemberRole, MetaCommand, MetaGroup, MetaOutcome, MetaState, Plan, Register,
     balance::preferred_leaders,
     genesis::tests::{member, members},
     meta::tests::{add, assign},
@@ -239,7 +239,7 @@ proptest! {
             let entry = match kind {
                 0 | 1 => LevelCommand::Directory(cluster.prepare(cluster.creation(&format!("db{count}"), 1 + u32::from(node / 4)))).encode(),
                 2 => LevelCommand::Admit { level: FeatureLevel::CURRENT, command: add(node) }.encode(),
-                3 => assign(node, [Duty::Leave, Duty::Learn, Duty::Vote][count % 3], 1).encode(),
+                3 => assign(node, [MemberRole::Leaving, MemberRole::Learner, MemberRole::Voter][count % 3], 1).encode(),
                 4 => LevelCommand::SetAbsent { peer: PeerId(node.into()), absent: count % 2 == 0 }.encode(),
                 5 => MetaCommand::AssignZone { node_id: member(node).node_id, zone: format!("z{}", count % 3) }.encode(),
                 _ => {

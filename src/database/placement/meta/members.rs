@@ -4,8 +4,8 @@ use alloc::{collections::BTreeSet, string::String};
 
 use super::{MetaState, check_address};
 use crate::{
-    Announcement, Duty, Incarnation, MEMBERS_REMEMBERED_MAX, Member, MemberStatus, MetaRefusal, NODES_MAX,
-    NodeId, PeerIdExt as _, ReplicaPlace, tie_breaker::Kind,
+    Announcement, Incarnation, MEMBERS_REMEMBERED_MAX, Member, MemberRole, MemberStatus, MetaRefusal,
+    NODES_MAX, NodeId, PeerIdExt as _, ReplicaPlace, tie_breaker::Kind,
 };
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
@@ -15,8 +15,8 @@ pub(crate) fn is_zone(name: &str) -> bool {
 }
 
 /// A learner is there for its data.
-fn check_duty(kind: Kind, duty: Duty) -> Result<(), MetaRefusal> {
-    if (kind, duty) == (Kind::TieBreaker, Duty::Learn) { Err(MetaRefusal::Misplaced) } else { Ok(()) }
+fn check_role(kind: Kind, role: MemberRole) -> Result<(), MetaRefusal> {
+    if (kind, role) == (Kind::TieBreaker, MemberRole::Learner) { Err(MetaRefusal::Misplaced) } else { Ok(()) }
 }
 
 impl MetaState {
@@ -64,9 +64,9 @@ impl MetaState {
         if announcement.is_none() && self.names().len() >= NODES_MAX {
             return Err(MetaRefusal::TooManyNodes);
         }
-        let duty = announcement.map_or(Duty::Vote, |announcement| announcement.duty);
-        check_duty(kind, duty)?;
-        let peer = self.admit(node, address, incarnation, duty, kind)?;
+        let role = announcement.map_or(MemberRole::Voter, |announcement| announcement.role);
+        check_role(kind, role)?;
+        let peer = self.admit(node, address, incarnation, role, kind)?;
         self.announced.remove(node);
         // Every node follows the meta group from its first moment: it has to learn what it shall hold.
         let replica = self.mint_replica();
@@ -88,8 +88,8 @@ impl MetaState {
             return Ok(peer);
         }
         check_address(&address)?;
-        let duty = self.members[&old].duty;
-        let new = self.admit(node, address, incarnation, duty, Kind::of(old))?;
+        let role = self.members[&old].role;
+        let new = self.admit(node, address, incarnation, role, Kind::of(old))?;
         if !mutant!(ReplacedPeerStaysMember) {
             self.members.get_mut(&old).expect("it was found above").status = MemberStatus::Replaced;
         }
@@ -116,7 +116,7 @@ impl MetaState {
         node: &NodeId,
         address: String,
         incarnation: Incarnation,
-        duty: Duty,
+        role: MemberRole,
         kind: Kind,
     ) -> Result<PeerId, MetaRefusal> {
         if self.members.len() >= MEMBERS_REMEMBERED_MAX {
@@ -124,7 +124,7 @@ impl MetaState {
         }
         let peer = kind.peer(self.next_peer);
         self.next_peer += 1;
-        let member = Member { node: node.clone(), address, incarnation, status: MemberStatus::Active, duty };
+        let member = Member { node: node.clone(), address, incarnation, status: MemberStatus::Active, role };
         let previous = self.members.insert(peer, member);
         assert!(previous.is_none(), "peer numbers are given out once");
         Ok(peer)
@@ -152,17 +152,17 @@ impl MetaState {
         Ok(())
     }
 
-    pub(super) fn assign_duty(
+    pub(super) fn assign_role(
         &mut self,
         node: &NodeId,
-        duty: Duty,
+        role: MemberRole,
         copies_min: u32,
         absent: &BTreeSet<PeerId>,
     ) -> Result<(), MetaRefusal> {
-        let Some(peer) = self.active_peer(node) else { return self.change_announcement(node, duty) };
-        let before = self.members[&peer].duty;
-        check_duty(Kind::of(peer), duty)?;
-        if before == Duty::Vote && duty != Duty::Vote && !peer.is_tie_breaker() {
+        let Some(peer) = self.active_peer(node) else { return self.change_announcement(node, role) };
+        let before = self.members[&peer].role;
+        check_role(Kind::of(peer), role)?;
+        if before == MemberRole::Voter && role != MemberRole::Voter && !peer.is_tie_breaker() {
             let left =
                 self.voting().filter(|(other, _)| *other != peer && !absent.contains(other)).count() as u32;
             // With too few nodes every voter gets every partition, and that would wait for an absent one.
@@ -180,8 +180,8 @@ impl MetaState {
                 return Err(MetaRefusal::TooFewNodes { left, copies });
             }
         }
-        if before != duty {
-            self.members.get_mut(&peer).expect("it was found above").duty = duty;
+        if before != role {
+            self.members.get_mut(&peer).expect("it was found above").role = role;
             self.map.epoch += 1;
         }
         Ok(())
@@ -204,12 +204,12 @@ impl MetaState {
         Ok(())
     }
 
-    fn change_announcement(&mut self, node: &NodeId, duty: Duty) -> Result<(), MetaRefusal> {
+    fn change_announcement(&mut self, node: &NodeId, role: MemberRole) -> Result<(), MetaRefusal> {
         let announcement = self.announced.get_mut(node).ok_or(MetaRefusal::UnknownNode)?;
-        if duty == Duty::Leave {
+        if role == MemberRole::Leaving {
             self.announced.remove(node);
         } else {
-            announcement.duty = duty;
+            announcement.role = role;
         }
         Ok(())
     }
@@ -217,13 +217,17 @@ impl MetaState {
     /// Whether a node is to leave and nothing rests on it any more.
     #[doc(hidden)]
     pub fn check_removal(&self, peer: PeerId) -> Result<(), MetaRefusal> {
-        let duty = self.duty_of(peer).ok_or(MetaRefusal::UnknownPeer)?;
+        let role = self.role_of(peer).ok_or(MetaRefusal::UnknownPeer)?;
         // A learner of the meta group it is to its last moment: so it hears that it may go.
         let (meta, partitions) = self.map.groups.split_first().expect("there is a meta group");
         let votes = meta.replicas.iter().any(|place| place.peer == peer) || meta.moves(peer);
         let held = partitions.iter().filter(|group| group.living_at(peer).is_some()).count();
         let groups = held as u32 + u32::from(votes);
-        if duty == Duty::Leave && groups == 0 { Ok(()) } else { Err(MetaRefusal::StillNeeded { groups }) }
+        if role == MemberRole::Leaving && groups == 0 {
+            Ok(())
+        } else {
+            Err(MetaRefusal::StillNeeded { groups })
+        }
     }
 
     pub(super) fn remove_node(&mut self, peer: PeerId) -> Result<(), MetaRefusal> {

@@ -4,7 +4,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::MetaState;
 use crate::{
-    Duty, GroupDescriptor, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MetaRefusal, PeerIdExt as _, ReplicaPlace,
+    GroupDescriptor, META_VOTERS_MAX, MOVES_PER_NODE_MAX, MemberRole, MetaRefusal, PeerIdExt as _,
+    ReplicaPlace,
 };
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
@@ -40,15 +41,17 @@ impl MetaState {
         let named = sorted(&[voters, learners].concat());
         let once = named.windows(2).all(|pair| pair[0] != pair[1]);
         let votes_already = |peer: &PeerId| descriptor.replicas.iter().any(|place| place.peer == *peer);
-        let vote = voters.iter().all(|peer| match self.duty_of(*peer) {
-            Some(Duty::Vote) => true,
-            Some(Duty::Learn | Duty::Rest | Duty::Leave) => votes_already(peer),
+        let vote = voters.iter().all(|peer| match self.role_of(*peer) {
+            Some(MemberRole::Voter) => true,
+            Some(MemberRole::Learner | MemberRole::Drained | MemberRole::Leaving) => votes_already(peer),
             None => false,
         });
         let is_meta = descriptor.group == GroupId::META;
-        let learn = learners.iter().all(|peer| match self.duty_of(*peer) {
-            Some(Duty::Vote | Duty::Learn) => true,
-            Some(Duty::Rest | Duty::Leave) => is_meta || descriptor.replica_at(*peer).is_some(),
+        let learn = learners.iter().all(|peer| match self.role_of(*peer) {
+            Some(MemberRole::Voter | MemberRole::Learner) => true,
+            Some(MemberRole::Drained | MemberRole::Leaving) => {
+                is_meta || descriptor.replica_at(*peer).is_some()
+            }
             None => false,
         });
         // Who stops following the meta group hears of nothing any more.

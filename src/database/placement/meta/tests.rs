@@ -134,7 +134,7 @@ fn the_number_of_remembered_directories_is_bounded() {
             address: "a:1".into(),
             incarnation: Incarnation((u128::from(number) << 64).to_be_bytes()),
             status: MemberStatus::Replaced,
-            duty: Duty::Vote,
+            role: MemberRole::Voter,
         };
         state.members.insert(PeerId(number), member);
     }
@@ -181,12 +181,12 @@ pub(crate) fn add(node: u8) -> MetaCommand {
     }
 }
 
-pub(crate) fn assign(node: u8, duty: Duty, copies_min: u32) -> MetaCommand {
-    MetaCommand::AssignDuty { node_id: NodeId(format!("node-{node}")), duty, copies_min }
+pub(crate) fn assign(node: u8, role: MemberRole, copies_min: u32) -> MetaCommand {
+    MetaCommand::AssignRole { node_id: NodeId(format!("node-{node}")), role, copies_min }
 }
 
-fn announce(node: u8, address: &str, duty: Duty) -> MetaCommand {
-    MetaCommand::AnnounceNode { node_id: NodeId(format!("node-{node}")), address: address.into(), duty }
+fn announce(node: u8, address: &str, role: MemberRole) -> MetaCommand {
+    MetaCommand::AnnounceNode { node_id: NodeId(format!("node-{node}")), address: address.into(), role }
 }
 
 fn place(group: u32, voters: &[u64], learners: &[u64]) -> MetaCommand {
@@ -218,15 +218,30 @@ fn a_node_joins_as_a_learner_of_the_meta_group_and_nothing_else() {
 #[test]
 fn an_announced_node_may_come_from_its_address_only() {
     let mut state = cluster(3);
-    assert_eq!(state.apply(announce(4, "10.0.0.4:1", Duty::Learn)), MetaOutcome::Done);
+    assert_eq!(state.apply(announce(4, "10.0.0.4:1", MemberRole::Learner)), MetaOutcome::Done);
     assert_eq!(state.apply(add(4)), MetaOutcome::Refused(MetaRefusal::AnnouncedElsewhere));
-    assert_eq!(state.apply(announce(4, "127.0.0.1:8004", Duty::Learn)), MetaOutcome::Done, "it was mistyped");
+    assert_eq!(
+        state.apply(announce(4, "127.0.0.1:8004", MemberRole::Learner)),
+        MetaOutcome::Done,
+        "it was mistyped"
+    );
     assert_eq!(state.apply(add(4)), MetaOutcome::Member(PeerId(4)));
-    assert_eq!((state.duty_of(PeerId(4)), state.announced.len()), (Some(Duty::Learn), 0));
-    assert_eq!(state.apply(announce(4, "127.0.0.1:8004", Duty::Vote)), MetaOutcome::Done, "it is there");
-    assert_eq!(state.apply(announce(4, "h:1", Duty::Vote)), MetaOutcome::Refused(MetaRefusal::NameTaken));
-    assert_eq!(state.apply(announce(5, "h:5", Duty::Vote)), MetaOutcome::Done);
-    assert_eq!(state.apply(assign(5, Duty::Leave, 3)), MetaOutcome::Done, "it is not expected any more");
+    assert_eq!((state.role_of(PeerId(4)), state.announced.len()), (Some(MemberRole::Learner), 0));
+    assert_eq!(
+        state.apply(announce(4, "127.0.0.1:8004", MemberRole::Voter)),
+        MetaOutcome::Done,
+        "it is there"
+    );
+    assert_eq!(
+        state.apply(announce(4, "h:1", MemberRole::Voter)),
+        MetaOutcome::Refused(MetaRefusal::NameTaken)
+    );
+    assert_eq!(state.apply(announce(5, "h:5", MemberRole::Voter)), MetaOutcome::Done);
+    assert_eq!(
+        state.apply(assign(5, MemberRole::Leaving, 3)),
+        MetaOutcome::Done,
+        "it is not expected any more"
+    );
     assert!(state.announced.is_empty());
 }
 
@@ -245,22 +260,22 @@ fn who_may_stop_voting_follows_from_arithmetic() {
         (3, 9, 3, Some(UnknownNode)),
     ];
     for (nodes, node, copies_min, refusal) in cases {
-        for duty in [Duty::Learn, Duty::Rest, Duty::Leave] {
+        for role in [MemberRole::Learner, MemberRole::Drained, MemberRole::Leaving] {
             let mut state = cluster(nodes);
             let expected = refusal.map_or(MetaOutcome::Done, MetaOutcome::Refused);
-            assert_eq!(state.apply(assign(node, duty, copies_min)), expected, "{nodes} nodes, {duty}");
+            assert_eq!(state.apply(assign(node, role, copies_min)), expected, "{nodes} nodes, {role}");
             assert_eq!(state.check(), Ok(()));
         }
     }
     let mut state = cluster(4);
-    state.apply(assign(1, Duty::Leave, 3));
+    state.apply(assign(1, MemberRole::Leaving, 3));
     assert_eq!(
-        state.apply(assign(2, Duty::Leave, 3)),
+        state.apply(assign(2, MemberRole::Leaving, 3)),
         MetaOutcome::Refused(TooFewNodes { left: 2, copies: 3 }),
         "one that is about to go does not count"
     );
-    assert_eq!(state.apply(assign(1, Duty::Vote, 3)), MetaOutcome::Done, "it may stay after all");
-    assert_eq!(state.apply(assign(2, Duty::Leave, 3)), MetaOutcome::Done);
+    assert_eq!(state.apply(assign(1, MemberRole::Voter, 3)), MetaOutcome::Done, "it may stay after all");
+    assert_eq!(state.apply(assign(2, MemberRole::Leaving, 3)), MetaOutcome::Done);
 }
 
 #[test]
@@ -302,7 +317,7 @@ fn what_is_no_safe_step_is_refused() {
         state.apply(add(node));
     }
     settle(&mut state, 0);
-    state.apply(assign(6, Duty::Learn, 3));
+    state.apply(assign(6, MemberRole::Learner, 3));
     let few = |voters| TooFewVoters { voters, possible: 3 };
     let cases = [
         ("two votes move", place(1, &[4, 5, 3], &[]), NotOneStep),
@@ -339,14 +354,14 @@ fn a_node_is_removed_when_nothing_rests_on_it_and_never_comes_back() {
     let leaver = outsider.expect("three of four hold it");
     let remove = || MetaCommand::RemoveNode { peer: PeerId(leaver) };
     let needed = |groups| MetaOutcome::Refused(MetaRefusal::StillNeeded { groups });
-    state.apply(assign(leaver as u8, Duty::Rest, 3));
+    state.apply(assign(leaver as u8, MemberRole::Drained, 3));
     assert_eq!(state.apply(remove()), needed(1), "it votes in the meta group");
     let others: Vec<u64> = (1..=4).filter(|peer| *peer != leaver).collect();
     assert_eq!(state.apply(place(0, &others, &[leaver])), MetaOutcome::Done);
     assert_eq!(state.apply(remove()), needed(1), "the meta group may still count on it");
     settle(&mut state, 0);
     assert_eq!(state.apply(remove()), needed(0), "it shall stay");
-    state.apply(assign(leaver as u8, Duty::Leave, 3));
+    state.apply(assign(leaver as u8, MemberRole::Leaving, 3));
     assert_eq!(state.apply(remove()), MetaOutcome::Done);
     assert_eq!(state.apply(remove()), MetaOutcome::Done, "the answer may have been lost");
     assert_eq!(state.map.groups[0].retired.len(), 1);
@@ -370,12 +385,17 @@ fn the_number_of_nodes_is_bounded() {
     let one_more = NODES_MAX as u8 + 1;
     let refused = MetaOutcome::Refused(MetaRefusal::TooManyNodes);
     assert_eq!(state.apply(add(one_more)), refused);
-    assert_eq!(state.apply(announce(one_more, "h:1", Duty::Vote)), refused);
+    assert_eq!(state.apply(announce(one_more, "h:1", MemberRole::Voter)), refused);
     assert_eq!(state.check(), Ok(()));
 }
 
-fn duties() -> impl Strategy<Value = Duty> {
-    prop_oneof![Just(Duty::Vote), Just(Duty::Learn), Just(Duty::Rest), Just(Duty::Leave)]
+fn roles() -> impl Strategy<Value = MemberRole> {
+    prop_oneof![
+        Just(MemberRole::Voter),
+        Just(MemberRole::Learner),
+        Just(MemberRole::Drained),
+        Just(MemberRole::Leaving)
+    ]
 }
 
 pub(crate) fn commands() -> impl Strategy<Value = MetaCommand> {
@@ -387,9 +407,9 @@ pub(crate) fn commands() -> impl Strategy<Value = MetaCommand> {
         (0_u64..12, "[a-z]{0,3}")
             .prop_map(|(peer, address)| MetaCommand::UpdateAddress { peer: PeerId(peer), address }),
         (groups(), replicas()).prop_map(|(group, members)| MetaCommand::GroupChanged { group, members }),
-        (1_u8..9, "[a-z]{0,3}", duties()).prop_map(|(node, address, duty)| announce(node, &address, duty)),
+        (1_u8..9, "[a-z]{0,3}", roles()).prop_map(|(node, address, role)| announce(node, &address, role)),
         (1_u8..9).prop_map(add),
-        (1_u8..9, duties(), 0_u32..5).prop_map(|(node, duty, copies_min)| assign(node, duty, copies_min)),
+        (1_u8..9, roles(), 0_u32..5).prop_map(|(node, role, copies_min)| assign(node, role, copies_min)),
         (groups(), peers(), peers()).prop_map(|(group, voters, learners)| MetaCommand::Place {
             group,
             voters,

@@ -131,9 +131,11 @@ impl Cluster {
     fn check_rest(&self) {
         let voting: BTreeSet<_> = self.state.voting().map(|(peer, _)| peer).collect();
         let copies = voting.len().min(self.state.replication_factor as usize);
-        let learning = self.state.active().filter(|(_, member)| member.duty == Duty::Learn).count();
-        let willing =
-            self.state.active().any(|(peer, member)| peer.is_tie_breaker() && member.duty == Duty::Vote);
+        let learning = self.state.active().filter(|(_, member)| member.role == MemberRole::Learner).count();
+        let willing = self
+            .state
+            .active()
+            .any(|(peer, member)| peer.is_tie_breaker() && member.role == MemberRole::Voter);
         let is_broken = copies == 2 && willing;
         for (group, configuration) in self.state.map.partitions().zip(&self.groups[1..]) {
             assert_eq!((group.data_voters().count(), group.learners.len()), (copies, learning), "{group:?}");
@@ -146,7 +148,10 @@ impl Cluster {
         }
         let outstanding = Plan::at_level(&self.state, &BTreeSet::new(), self.level).outstanding();
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
-        assert!(self.state.active().all(|(_, member)| member.duty != Duty::Leave), "who leaves is gone");
+        assert!(
+            self.state.active().all(|(_, member)| member.role != MemberRole::Leaving),
+            "who leaves is gone"
+        );
     }
 
     fn assign_zones(&mut self, letters: &str) {
@@ -319,14 +324,14 @@ fn an_absence_from_a_balanced_cluster_moves_no_other_replica() {
 #[test]
 fn a_drained_node_stays_and_one_that_leaves_is_gone() {
     let mut cluster = Cluster::new(4, 16, 3);
-    cluster.apply(assign(2, Duty::Rest, 3));
+    cluster.apply(assign(2, MemberRole::Drained, 3));
     let held = cluster.loads()[1];
     assert_eq!(Plan::of(&cluster.state).outstanding()[&PeerId(2)].to_give as usize, held);
     cluster.run_to_rest();
     cluster.check_rest();
     assert_eq!((cluster.loads()[1], cluster.state.active().count()), (0, 4));
     assert!(cluster.groups[0].learners.len() == 1, "it follows the meta group");
-    cluster.apply(assign(2, Duty::Leave, 3));
+    cluster.apply(assign(2, MemberRole::Leaving, 3));
     cluster.run_to_rest();
     cluster.check_rest();
     assert_eq!((cluster.state.active().count(), cluster.groups[0].learners.len()), (3, 0));
@@ -336,13 +341,13 @@ fn a_drained_node_stays_and_one_that_leaves_is_gone() {
 fn one_that_learns_keeps_its_copies_and_gets_the_others() {
     let mut cluster = Cluster::new(4, 16, 3);
     let held: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
-    cluster.apply(assign(1, Duty::Learn, 3));
+    cluster.apply(assign(1, MemberRole::Learner, 3));
     cluster.run_to_rest();
     cluster.check_rest();
     assert_eq!(cluster.loads(), [16, 16, 16, 16]);
     let now: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
     assert!(held.iter().all(|replica| now.contains(replica)), "what it held was not copied again");
-    cluster.apply(assign(1, Duty::Vote, 3));
+    cluster.apply(assign(1, MemberRole::Voter, 3));
     cluster.run_to_rest();
     cluster.check_rest();
     let voters: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
@@ -355,7 +360,7 @@ fn three_nodes_are_replaced_one_by_one() {
     for node in 1..=3 {
         cluster.apply(add(node + 3));
         cluster.run_to_rest();
-        assert_eq!(cluster.apply(assign(node, Duty::Leave, 3)), MetaOutcome::Done);
+        assert_eq!(cluster.apply(assign(node, MemberRole::Leaving, 3)), MetaOutcome::Done);
         cluster.run_to_rest();
     }
     cluster.check_rest();
@@ -378,7 +383,7 @@ fn a_node_that_dies_before_anything_has_arrived_is_let_go_again() {
         if spare {
             cluster.apply(add(5));
         }
-        assert_eq!(cluster.apply(assign(4, Duty::Leave, 3)), MetaOutcome::Done);
+        assert_eq!(cluster.apply(assign(4, MemberRole::Leaving, 3)), MetaOutcome::Done);
         cluster.run_to_rest();
         cluster.check_rest();
         assert!(cluster.state.active().all(|(peer, _)| peer != PeerId(4)));
@@ -395,7 +400,7 @@ fn a_cluster_of_one_grows_and_shrinks() {
     cluster.run_to_rest();
     cluster.check_rest();
     for node in 1..=4 {
-        assert_eq!(cluster.apply(assign(node, Duty::Leave, 1)), MetaOutcome::Done);
+        assert_eq!(cluster.apply(assign(node, MemberRole::Leaving, 1)), MetaOutcome::Done);
     }
     cluster.run_to_rest();
     cluster.check_rest();
@@ -410,19 +415,19 @@ fn a_tie_breaker_votes_while_there_are_two_copies() {
     assert_eq!(cluster.shape_at_rest(), (3, 1));
     assert_eq!(cluster.loads(), [8, 8, 8, 0]);
     assert_eq!((cluster.groups[0].voters.len(), cluster.groups[0].witnesses.len()), (3, 0));
-    assert_ne!(cluster.apply(assign(7, Duty::Learn, 1)), MetaOutcome::Done);
-    assert_ne!(cluster.apply(assign(1, Duty::Leave, 2)), MetaOutcome::Done, "it counts as no copy");
+    assert_ne!(cluster.apply(assign(7, MemberRole::Learner, 1)), MetaOutcome::Done);
+    assert_ne!(cluster.apply(assign(1, MemberRole::Leaving, 2)), MetaOutcome::Done, "it counts as no copy");
     cluster.dead.insert(first);
     for (command, shape) in [
-        (assign(7, Duty::Leave, 3), (3, 1)),
+        (assign(7, MemberRole::Leaving, 3), (3, 1)),
         (add(3), (3, 0)),
-        (assign(1, Duty::Leave, 2), (3, 1)),
-        (assign(2, Duty::Leave, 1), (1, 0)),
+        (assign(1, MemberRole::Leaving, 2), (3, 1)),
+        (assign(2, MemberRole::Leaving, 1), (1, 0)),
     ] {
         assert!(!matches!(cluster.apply(command), MetaOutcome::Refused(_)));
         assert_eq!(cluster.shape_at_rest(), shape);
     }
-    assert_ne!(cluster.apply(assign(3, Duty::Leave, 1)), MetaOutcome::Done, "the last copy stays");
+    assert_ne!(cluster.apply(assign(3, MemberRole::Leaving, 1)), MetaOutcome::Done, "the last copy stays");
 }
 
 #[derive(Clone, Debug)]
@@ -435,10 +440,15 @@ enum Event {
 }
 
 fn events() -> impl Strategy<Value = Event> {
-    let duty = prop_oneof![Just(Duty::Vote), Just(Duty::Learn), Just(Duty::Rest), Just(Duty::Leave)];
+    let role = prop_oneof![
+        Just(MemberRole::Voter),
+        Just(MemberRole::Learner),
+        Just(MemberRole::Drained),
+        Just(MemberRole::Leaving)
+    ];
     prop_oneof![
         1 => (1_u8..9).prop_map(add).prop_map(Event::Operator),
-        1 => (1_u8..9, duty, 1_u32..4).prop_map(|(node, duty, copies)| Event::Operator(assign(node, duty, copies))),
+        1 => (1_u8..9, role, 1_u32..4).prop_map(|(node, role, copies)| Event::Operator(assign(node, role, copies))),
         8 => (0_usize..7).prop_map(Event::Step),
         1 => (5_u8..9).prop_map(Event::TieBreaker),
         3 => Just(Event::Plan),
@@ -467,8 +477,8 @@ proptest! {
         // Operators let the dead go. Those that may not go are brought back.
         for peer in core::mem::take(&mut cluster.dead) {
             let Some(member) = cluster.state.members.get(&peer) else { continue };
-            let (node_id, duty) = (member.node.clone(), Duty::Leave);
-            let leave = MetaCommand::AssignDuty { node_id, duty, copies_min: 1 };
+            let (node_id, role) = (member.node.clone(), MemberRole::Leaving);
+            let leave = MetaCommand::AssignRole { node_id, role, copies_min: 1 };
             if cluster.apply(leave) == MetaOutcome::Done {
                 cluster.dead.insert(peer);
             }
@@ -499,7 +509,7 @@ fn copies_are_spread_over_zones_as_evenly_as_there_are_nodes() {
     cluster.check_rest();
     assert_eq!(spread(&cluster), 32);
     // One zone fewer than copies: two in one of them.
-    cluster.apply(assign(5, Duty::Rest, 3));
+    cluster.apply(assign(5, MemberRole::Drained, 3));
     cluster.run_to_rest();
     assert_eq!(spread(&cluster), 0);
     let two_and_one = |group: &GroupDescriptor| {
@@ -547,10 +557,10 @@ fn an_absent_node_counts_as_no_copy_when_another_leaves() {
     let mut cluster = Cluster::new(4, 8, 3);
     cluster.lose(PeerId(1));
     cluster.run_to_rest();
-    assert_ne!(cluster.apply(assign(2, Duty::Leave, 3)), MetaOutcome::Done);
-    assert_ne!(cluster.apply(assign(2, Duty::Leave, 2)), MetaOutcome::Done);
-    assert_eq!(cluster.apply(assign(1, Duty::Leave, 3)), MetaOutcome::Done);
-    assert_eq!(cluster.apply(assign(2, Duty::Leave, 2)), MetaOutcome::Done);
+    assert_ne!(cluster.apply(assign(2, MemberRole::Leaving, 3)), MetaOutcome::Done);
+    assert_ne!(cluster.apply(assign(2, MemberRole::Leaving, 2)), MetaOutcome::Done);
+    assert_eq!(cluster.apply(assign(1, MemberRole::Leaving, 3)), MetaOutcome::Done);
+    assert_eq!(cluster.apply(assign(2, MemberRole::Leaving, 2)), MetaOutcome::Done);
     cluster.run_to_rest();
     assert_eq!(cluster.loads(), [8, 8]);
 }
@@ -558,7 +568,7 @@ fn an_absent_node_counts_as_no_copy_when_another_leaves() {
 #[test]
 fn an_absence_during_a_drain_costs_no_copy() {
     let mut cluster = Cluster::new(4, 8, 3);
-    cluster.apply(assign(2, Duty::Rest, 3));
+    cluster.apply(assign(2, MemberRole::Drained, 3));
     cluster.lose(PeerId(1));
     cluster.run_to_rest();
     assert!(cluster.groups.iter().all(|group| group.voters.len() == 3));

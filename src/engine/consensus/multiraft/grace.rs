@@ -27,6 +27,6 @@ impl Grace {
 
     /// What is left of it after the heartbeats at `now`.
     pub(super) fn rest(self, now: Instant) -> Option<Self> {
-        (now < self.until).then(|| Self { next: self.timing.next_beat(now).min(self.until), ..self })
+        (now < self.until).then(|| Self { next: self.timing.next_heartbeat(now).min(self.until), ..self })
     }
 }

@@ -108,7 +108,7 @@ pub struct Node {
     deadlines: BTreeSet<(Instant, GroupId)>,
     outputs: VecDeque<NodeOutput>,
     /// What is due for each peer, in the order of peers.
-    beats: Vec<(PeerId, Vec<GroupMessage>)>,
+    heartbeats: Vec<(PeerId, Vec<GroupMessage>)>,
     pulses: Pulses,
     grace: Option<Grace>,
     /// Replicas of hibernating groups whose nodes are not known any more, so that nobody would miss them.
@@ -166,10 +166,10 @@ impl Node {
         }
     }
 
-    /// [`Replica::set_hesitation`] for all present groups: lets other nodes win elections while this one is unfit to lead.
-    pub fn set_hesitation(&mut self, hesitation: Duration) {
+    /// [`Replica::set_election_delay`] for all present groups: lets other nodes win elections while this one is unfit to lead.
+    pub fn set_election_delay(&mut self, election_delay: Duration) {
         for (_, entry) in self.groups.iter_mut() {
-            entry.replica.set_hesitation(hesitation);
+            entry.replica.set_election_delay(election_delay);
         }
     }
 
@@ -243,8 +243,8 @@ impl Node {
                 for GroupMessage { group, mut message } in messages {
                     let group = first.filter(|_| mutant!(HeartbeatBatchMisrouted)).unwrap_or(group);
                     self.rely_on_known(peer, group, &mut message);
-                    let beats = matches!(message.body, Body::Beat(_) | Body::BeatReply(_));
-                    if beats && self.may_speak_for(peer, group, message.from) {
+                    let heartbeats = matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_));
+                    if heartbeats && self.may_speak_for(peer, group, message.from) {
                         self.step(now, group, &Input::Message { message, payload: None });
                     }
                 }
@@ -263,14 +263,14 @@ impl Node {
                 }
             }
         }
-        self.flush_beats(now);
+        self.flush_heartbeats(now);
     }
 
     /// [`Replica::written`] of a group's replica: for storage that has written when it returns, also while outputs are still
     /// drained.
     pub fn written(&mut self, now: Now, group: GroupId, token: WriteToken) {
         self.advance(group, |replica| replica.written(now, token));
-        self.flush_beats(now);
+        self.flush_heartbeats(now);
     }
 
     /// The next thing to do; `None` when everything is done.
@@ -327,11 +327,11 @@ impl Node {
 
     /// Only a node that would be missed may let its leaders be silent.
     fn rely_on_known(&self, peer: PeerId, group: GroupId, message: &mut Message) {
-        if let Body::Beat(beat) = &mut message.body
-            && !beat.silence.is_zero()
+        if let Body::Heartbeat(heartbeat) = &mut message.body
+            && !heartbeat.silence.is_zero()
             && self.peer_of(group, message.from) != Some(peer)
         {
-            beat.silence = Duration::ZERO;
+            heartbeat.silence = Duration::ZERO;
         }
     }
 
@@ -351,8 +351,8 @@ impl Node {
             match output {
                 Output::Send(message) => match entry.routes.peer_of(message.to) {
                     None => self.counters.unknown_route += 1,
-                    Some(peer) if matches!(message.body, Body::Beat(_) | Body::BeatReply(_)) => {
-                        let due = due_for(&mut self.beats, peer);
+                    Some(peer) if matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_)) => {
+                        let due = due_for(&mut self.heartbeats, peer);
                         if mutant!(HeartbeatBatchOverwritten) {
                             due.clear();
                         }
@@ -388,25 +388,25 @@ impl Node {
     }
 
     /// Everything that is due for a peer leaves together, and so does the sign that this node lives.
-    fn flush_beats(&mut self, now: Now) {
+    fn flush_heartbeats(&mut self, now: Now) {
         if self.pulses.is_due(now.monotonic) {
             for peer in self.pulses.begin(now.monotonic) {
-                due_for(&mut self.beats, peer);
+                due_for(&mut self.heartbeats, peer);
             }
-        } else if self.beats.is_empty() {
+        } else if self.heartbeats.is_empty() {
             return;
         }
         let boot = self.pulses.boot();
-        for (peer, messages) in self.beats.drain(..) {
+        for (peer, messages) in self.heartbeats.drain(..) {
             self.outputs.push_back(NodeOutput::Pulse { peer, pulse: Pulse { boot, messages } });
         }
     }
 }
 
-fn due_for(beats: &mut Vec<(PeerId, Vec<GroupMessage>)>, peer: PeerId) -> &mut Vec<GroupMessage> {
-    let at = beats.binary_search_by_key(&peer, |(other, _)| *other).unwrap_or_else(|at| {
-        beats.insert(at, (peer, Vec::new()));
+fn due_for(heartbeats: &mut Vec<(PeerId, Vec<GroupMessage>)>, peer: PeerId) -> &mut Vec<GroupMessage> {
+    let at = heartbeats.binary_search_by_key(&peer, |(other, _)| *other).unwrap_or_else(|at| {
+        heartbeats.insert(at, (peer, Vec::new()));
         at
     });
-    &mut beats[at].1
+    &mut heartbeats[at].1
 }

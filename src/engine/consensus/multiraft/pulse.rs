@@ -127,7 +127,7 @@ impl Pulses {
     /// Begins to tell those who need to know. Returns who that is.
     pub(super) fn begin(&mut self, now: Instant) -> impl Iterator<Item = PeerId> + use<'_> {
         let timing = self.timing.unwrap_or_default();
-        self.next = timing.next_beat(now);
+        self.next = timing.next_heartbeat(now);
         let is_new = now < *self.introduced.get_or_insert(now + timing.election);
         self.peers.iter().filter(move |(_, peer)| is_new || peer.resting > 0).map(|(&peer, _)| peer)
     }

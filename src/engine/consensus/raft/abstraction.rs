@@ -13,7 +13,7 @@
 //! - **Time.** Instants answer a few questions only: is the deadline reached (`tick`), is a heartbeat due, is a check
 //!   of the majority due and passed (`leader_tick`, `still_leads`), was the leader heard of lately (`is_content`),
 //!   does the own disk answer (`still_leads`), did a snapshot move lately. Each is a yes or a no. Whoever steps the abstract replica chooses the answer
-//!   with one of three times: [`Replica::SOON`], at which nothing is overdue, [`Replica::at_beat`], at which a
+//!   with one of three times: [`Replica::SOON`], at which nothing is overdue, [`Replica::at_heartbeat`], at which a
 //!   heartbeat is and nothing else, [`Replica::LATE`], at which everything is. No real input depends on another
 //!   mixture: a tick of a leader whose check is due steps down, or passes and goes on to the heartbeat; any
 //!   other input looks at one answer. Clocks of different replicas are not compared, so each step may choose
@@ -49,7 +49,7 @@ impl Replica {
 
     /// A time at which an abstract leader's next heartbeat is due, and nothing else.
     #[must_use]
-    pub fn at_beat(&self) -> Now {
+    pub fn at_heartbeat(&self) -> Now {
         Now { monotonic: Self::SOON.monotonic + self.settings.timing.heartbeat, wall: None }
     }
 
@@ -66,13 +66,13 @@ impl Replica {
         self.leaderless = 0;
         self.counters = super::Counters::default();
         self.durability.abstract_history();
-        let (beat, timeout) = (self.at_beat().monotonic, Self::SOON.monotonic + timing.election);
+        let (heartbeat, timeout) = (self.at_heartbeat().monotonic, Self::SOON.monotonic + timing.election);
         match &mut self.role {
             Role::Follower(follower) => abstract_follower(follower, timeout),
             Role::PreCandidate(candidate) | Role::Candidate(candidate) => {
                 abstract_candidate(candidate, timeout);
             }
-            Role::Leader(leader) => abstract_leader(leader, beat, timeout),
+            Role::Leader(leader) => abstract_leader(leader, heartbeat, timeout),
             Role::Faulted(_) => {}
         }
     }
@@ -91,8 +91,8 @@ fn abstract_candidate(candidate: &mut Candidate, timeout: Instant) {
     candidate.votes.sort_unstable();
 }
 
-fn abstract_leader(leader: &mut Leader, beat: Instant, timeout: Instant) {
-    leader.next_beat = beat;
+fn abstract_leader(leader: &mut Leader, heartbeat: Instant, timeout: Instant) {
+    leader.next_heartbeat = heartbeat;
     leader.quorum_check = timeout;
     leader.active = Replica::SOON.monotonic;
     if let Pace::Rest { since, .. } = &mut leader.pace {
@@ -100,7 +100,7 @@ fn abstract_leader(leader: &mut Leader, beat: Instant, timeout: Instant) {
     }
     leader.uncommitted.forget();
     if let Some(transfer) = &mut leader.transfer {
-        transfer.deadline = beat;
+        transfer.deadline = heartbeat;
     }
     if let Some(witnessed) = &mut leader.witnessed {
         witnessed.waiting = witnessed.waiting.map(|_| Replica::SOON.monotonic);

@@ -15,9 +15,9 @@ use super::{
     contract::{BuiltSnapshot, ReadMode},
     log::TermRuns,
     message::{
-        Append, AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, CampaignReason, Delegate,
-        EntryRange, Message, Question, ReadAsk, ReadReply, SnapshotChunk, SnapshotReply, TimeoutNow, VoteAsk,
-        VoteReply,
+        Append, AppendOutcome, AppendReply, Body, CampaignReason, Delegate, EntryRange, Heartbeat,
+        HeartbeatReply, Message, ReadIndex, ReadIndexId, ReadIndexReply, RequestVote, RequestVoteReply,
+        SnapshotChunk, SnapshotReply, TimeoutNow, VoteKind,
     },
     snapshot::{SnapshotDescriptor, SnapshotMeta},
     types::{BootEpoch, Index, Position, Promise, ReplicaId, Round, SnapshotId, Term},
@@ -155,13 +155,13 @@ struct Sent {
 
 #[derive(Serialize, Deserialize)]
 enum WireBody {
-    VoteAsk { real: bool, campaign_term: Number, last: Place, transfer: bool },
-    VoteReply { real: bool, campaign_term: Number, granted: bool },
+    RequestVote { real: bool, campaign_term: Number, last: Place, transfer: bool },
+    RequestVoteReply { real: bool, campaign_term: Number, granted: bool },
     Append(Appended),
     Accepted { index: Number, round: Number },
     Rejected { prev: Number, hint: Place, round: Number },
-    Beat { commit: Number, round: Number, sent: Number, silence_millis: u64, promise_millis: u32 },
-    BeatReply { round: Number, verified: Option<Number>, promised: bool },
+    Heartbeat { commit: Number, round: Number, sent: Number, silence_millis: u64, promise_millis: u32 },
+    HeartbeatReply { round: Number, verified: Option<Number>, promised: bool },
     SnapshotChunk(Part),
     LogStart(Start),
     SnapshotReply { position: Place, next_offset: u64 },
@@ -169,8 +169,8 @@ enum WireBody {
     Ready(Option<(u64, Number, u64)>),
     SendPart { to: u64, part: Part },
     TimeoutNow { last: Place },
-    ReadAsk { boot: u64, number: u64, by_lease: bool },
-    ReadReply { boot: u64, number: u64, index: Option<Number> },
+    ReadIndex { boot: u64, number: u64, by_lease: bool },
+    ReadIndexReply { boot: u64, number: u64, index: Option<Number> },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -204,14 +204,14 @@ struct Part {
 impl WireBody {
     fn of(body: &Body) -> Self {
         match body {
-            Body::VoteAsk(ask) => Self::VoteAsk {
-                real: ask.ballot == Ballot::Real,
+            Body::RequestVote(ask) => Self::RequestVote {
+                real: ask.ballot == VoteKind::Vote,
                 campaign_term: ask.campaign_term.into(),
                 last: ask.last.into(),
                 transfer: ask.reason == CampaignReason::Transfer,
             },
-            Body::VoteReply(reply) => Self::VoteReply {
-                real: reply.ballot == Ballot::Real,
+            Body::RequestVoteReply(reply) => Self::RequestVoteReply {
+                real: reply.ballot == VoteKind::Vote,
                 campaign_term: reply.campaign_term.into(),
                 granted: reply.granted,
             },
@@ -222,14 +222,14 @@ impl WireBody {
             Body::AppendReply(AppendReply { outcome: AppendOutcome::Rejected { prev, hint }, round }) => {
                 Self::Rejected { prev: (*prev).into(), hint: (*hint).into(), round: (*round).into() }
             }
-            Body::Beat(beat) => Self::Beat {
-                commit: beat.commit.into(),
-                round: beat.round.into(),
-                sent: beat.sent.into(),
-                silence_millis: u64::try_from(beat.silence.as_millis()).unwrap_or(u64::MAX),
-                promise_millis: beat.promise.map_or(0, Promise::millis),
+            Body::Heartbeat(heartbeat) => Self::Heartbeat {
+                commit: heartbeat.commit.into(),
+                round: heartbeat.round.into(),
+                sent: heartbeat.sent.into(),
+                silence_millis: u64::try_from(heartbeat.silence.as_millis()).unwrap_or(u64::MAX),
+                promise_millis: heartbeat.promise.map_or(0, Promise::millis),
             },
-            Body::BeatReply(reply) => Self::BeatReply {
+            Body::HeartbeatReply(reply) => Self::HeartbeatReply {
                 round: reply.round.into(),
                 verified: reply.verified.map(Into::into),
                 promised: reply.promised,
@@ -247,12 +247,12 @@ impl WireBody {
                 Delegate::Send { to, chunk } => Self::SendPart { to: to.0, part: Part::of(chunk) },
             },
             Body::TimeoutNow(ask) => Self::TimeoutNow { last: ask.last.into() },
-            Body::ReadAsk(ReadAsk { question, mode }) => Self::ReadAsk {
+            Body::ReadIndex(ReadIndex { question, mode }) => Self::ReadIndex {
                 boot: question.boot.0,
                 number: question.number,
                 by_lease: *mode == ReadMode::Lease,
             },
-            Body::ReadReply(ReadReply { question, index }) => Self::ReadReply {
+            Body::ReadIndexReply(ReadIndexReply { question, index }) => Self::ReadIndexReply {
                 boot: question.boot.0,
                 number: question.number,
                 index: index.map(Into::into),
@@ -264,20 +264,22 @@ impl WireBody {
 impl Sent {
     fn message(self) -> Result<Message, MessageError> {
         let term = Term::from(self.term);
-        let ballot = |real| if real { Ballot::Real } else { Ballot::Pre };
-        let question = |boot, number| Question { boot: BootEpoch(boot), number };
+        let ballot = |real| if real { VoteKind::Vote } else { VoteKind::PreVote };
+        let question = |boot, number| ReadIndexId { boot: BootEpoch(boot), number };
         let body = match self.said {
-            WireBody::VoteAsk { real, campaign_term, last, transfer } => Body::VoteAsk(VoteAsk {
+            WireBody::RequestVote { real, campaign_term, last, transfer } => Body::RequestVote(RequestVote {
                 ballot: ballot(real),
                 campaign_term: campaign_term.into(),
                 last: last.into(),
                 reason: if transfer { CampaignReason::Transfer } else { CampaignReason::LeaderLost },
             }),
-            WireBody::VoteReply { real, campaign_term, granted } => Body::VoteReply(VoteReply {
-                ballot: ballot(real),
-                campaign_term: campaign_term.into(),
-                granted,
-            }),
+            WireBody::RequestVoteReply { real, campaign_term, granted } => {
+                Body::RequestVoteReply(RequestVoteReply {
+                    ballot: ballot(real),
+                    campaign_term: campaign_term.into(),
+                    granted,
+                })
+            }
             WireBody::Append(append) => Body::Append(append.append(term)?),
             WireBody::Accepted { index, round } => Body::AppendReply(AppendReply {
                 outcome: AppendOutcome::Accepted(index.into()),
@@ -287,17 +289,19 @@ impl Sent {
                 outcome: AppendOutcome::Rejected { prev: prev.into(), hint: hint.into() },
                 round: round.into(),
             }),
-            WireBody::Beat { commit, round, sent, silence_millis, promise_millis } => Body::Beat(Beat {
-                commit: commit.into(),
-                round: round.into(),
-                sent: sent.into(),
-                silence: Duration::from_millis(silence_millis),
-                promise: match promise_millis {
-                    0 => None,
-                    millis => Some(Promise::from_millis(millis).ok_or(MessageError::Malformed)?),
-                },
-            }),
-            WireBody::BeatReply { round, verified, promised } => Body::BeatReply(BeatReply {
+            WireBody::Heartbeat { commit, round, sent, silence_millis, promise_millis } => {
+                Body::Heartbeat(Heartbeat {
+                    commit: commit.into(),
+                    round: round.into(),
+                    sent: sent.into(),
+                    silence: Duration::from_millis(silence_millis),
+                    promise: match promise_millis {
+                        0 => None,
+                        millis => Some(Promise::from_millis(millis).ok_or(MessageError::Malformed)?),
+                    },
+                })
+            }
+            WireBody::HeartbeatReply { round, verified, promised } => Body::HeartbeatReply(HeartbeatReply {
                 round: round.into(),
                 verified: verified.map(Into::into),
                 promised,
@@ -325,13 +329,14 @@ impl Sent {
                 Body::Delegate(Box::new(Delegate::Send { to: ReplicaId(to), chunk: Box::new(part.chunk()?) }))
             }
             WireBody::TimeoutNow { last } => Body::TimeoutNow(TimeoutNow { last: last.into() }),
-            WireBody::ReadAsk { boot, number, by_lease } => Body::ReadAsk(ReadAsk {
+            WireBody::ReadIndex { boot, number, by_lease } => Body::ReadIndex(ReadIndex {
                 question: question(boot, number),
                 mode: if by_lease { ReadMode::Lease } else { ReadMode::Index },
             }),
-            WireBody::ReadReply { boot, number, index } => {
-                Body::ReadReply(ReadReply { question: question(boot, number), index: index.map(Into::into) })
-            }
+            WireBody::ReadIndexReply { boot, number, index } => Body::ReadIndexReply(ReadIndexReply {
+                question: question(boot, number),
+                index: index.map(Into::into),
+            }),
         };
         Ok(Message { from: ReplicaId(self.from), to: ReplicaId(self.to), term, body })
     }

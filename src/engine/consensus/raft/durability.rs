@@ -314,7 +314,7 @@ impl Replica {
             let due = *waits_for <= settled + u64::from(mutant!(MessageReleasedOneWriteEarly));
             // A vote or request of an earlier term is of no use to anyone, nor is the request of one who
             // no longer stands, and whose log may have changed since.
-            let asks = matches!(message.body, Body::VoteAsk(_));
+            let asks = matches!(message.body, Body::RequestVote(_));
             if due && message.term == term && (stands || !asks) {
                 outputs.push_back(Output::Send(message.clone()));
             }

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use super::{
     durability::Change,
-    message::{Ballot, Body, CampaignReason, VoteAsk, VoteReply},
+    message::{Body, CampaignReason, RequestVote, RequestVoteReply, VoteKind},
     quorum::{self, Election},
     replica::Replica,
     role::{Follower, Role, Vote},
@@ -64,7 +64,7 @@ impl Replica {
         self.become_pre_candidate(now);
         let campaign_term = self.term().next();
         for voter in self.other_voters() {
-            self.send(voter, self.vote_ask(Ballot::Pre, campaign_term, CampaignReason::LeaderLost));
+            self.send(voter, self.request_vote(VoteKind::PreVote, campaign_term, CampaignReason::LeaderLost));
         }
         self.record_vote(now, self.settings.id, Vote::Granted);
     }
@@ -79,7 +79,7 @@ impl Replica {
         // A request leaves only when the term, the vote and every entry it boasts of are durable:
         // after a crash the candidate must still be what it claimed (Leader Completeness).
         for voter in voters.into_iter().chain(outsider) {
-            let ask = self.message(voter, self.vote_ask(Ballot::Real, self.term(), reason));
+            let ask = self.message(voter, self.request_vote(VoteKind::Vote, self.term(), reason));
             if mutant!(RequestVoteBeforeDurable) {
                 self.outputs.push_back(super::Output::Send(ask));
             } else {
@@ -95,8 +95,8 @@ impl Replica {
         }
     }
 
-    fn vote_ask(&self, ballot: Ballot, campaign_term: Term, reason: CampaignReason) -> Body {
-        Body::VoteAsk(VoteAsk { ballot, campaign_term, last: self.log.last(), reason })
+    fn request_vote(&self, ballot: VoteKind, campaign_term: Term, reason: CampaignReason) -> Body {
+        Body::RequestVote(RequestVote { ballot, campaign_term, last: self.log.last(), reason })
     }
 
     fn other_voters(&self) -> Vec<ReplicaId> {
@@ -107,7 +107,7 @@ impl Replica {
 
     /// Another replica asks for a vote. Terms are not compared before: a pre-vote must not change
     /// ours, and one who disturbs a group with a living leader must not either.
-    pub(super) fn on_vote_ask(&mut self, now: Now, from: ReplicaId, ask: VoteAsk) {
+    pub(super) fn on_request_vote(&mut self, now: Now, from: ReplicaId, ask: RequestVote) {
         // Whoever asks has not heard of the leader, or knows of another one: no time to hibernate.
         self.wake(now);
         self.doubt_silence(now);
@@ -119,14 +119,14 @@ impl Replica {
             self.answer_vote(from, &ask, Vote::Refused);
             return;
         }
-        if (ask.ballot == Ballot::Real || mutant!(PreVoteRaisesTerm)) && ask.campaign_term > self.term() {
+        if (ask.ballot == VoteKind::Vote || mutant!(PreVoteRaisesTerm)) && ask.campaign_term > self.term() {
             self.adopt_term(now, ask.campaign_term);
         }
-        if mutant!(PreVoteResetsElectionTimer) && ask.ballot == Ballot::Pre {
+        if mutant!(PreVoteResetsElectionTimer) && ask.ballot == VoteKind::PreVote {
             self.await_leader(now);
         }
         let vote = self.vote_for(now, from, &ask);
-        if vote == Vote::Granted && ask.ballot == Ballot::Real {
+        if vote == Vote::Granted && ask.ballot == VoteKind::Vote {
             self.grant(now, from);
         }
         self.answer_vote(from, &ask, vote);
@@ -146,7 +146,7 @@ impl Replica {
     }
 
     /// Whether the leader itself wants to be elected to a later term: there is none to be loyal to.
-    fn leads_no_more(&self, from: ReplicaId, ask: &VoteAsk) -> bool {
+    fn leads_no_more(&self, from: ReplicaId, ask: &RequestVote) -> bool {
         match &self.role {
             Role::Follower(Follower { leader: Some(following), .. }) => {
                 following.leader == from && ask.campaign_term > self.term()
@@ -159,15 +159,15 @@ impl Replica {
         }
     }
 
-    fn vote_for(&mut self, now: Now, from: ReplicaId, ask: &VoteAsk) -> Vote {
+    fn vote_for(&mut self, now: Now, from: ReplicaId, ask: &RequestVote) -> Vote {
         let free = match ask.ballot {
             // Its word would not be followed by a vote while its disk does not answer; encouraged again
             // and again, a candidate that cannot win would disturb the one that can.
-            Ballot::Pre => {
+            VoteKind::PreVote => {
                 ask.campaign_term > self.term()
                     && (!self.is_stalled(now) || mutant!(StalledVoterGrantsPreVote))
             }
-            Ballot::Real => {
+            VoteKind::Vote => {
                 let kept = |vote| vote == from || mutant!(VoteTwiceInTerm);
                 ask.campaign_term == self.term() && self.hard_state.vote.is_none_or(kept)
             }
@@ -189,29 +189,29 @@ impl Replica {
         self.await_leader(now);
     }
 
-    fn answer_vote(&mut self, to: ReplicaId, ask: &VoteAsk, vote: Vote) {
+    fn answer_vote(&mut self, to: ReplicaId, ask: &RequestVote, vote: Vote) {
         let granted = vote == Vote::Granted;
-        let reply = VoteReply { ballot: ask.ballot, campaign_term: ask.campaign_term, granted };
-        let message = self.message(to, Body::VoteReply(reply));
+        let reply = RequestVoteReply { ballot: ask.ballot, campaign_term: ask.campaign_term, granted };
+        let message = self.message(to, Body::RequestVoteReply(reply));
         match ask.ballot {
             // Election Safety: a vote that could be forgotten is not given.
-            Ballot::Real if !mutant!(VoteSentBeforeDurable) => self.send_when_durable(message),
-            Ballot::Real | Ballot::Pre => self.outputs.push_back(super::Output::Send(message)),
+            VoteKind::Vote if !mutant!(VoteSentBeforeDurable) => self.send_when_durable(message),
+            VoteKind::Vote | VoteKind::PreVote => self.outputs.push_back(super::Output::Send(message)),
         }
     }
 
     /// A voter answered.
-    pub(super) fn on_vote_reply(&mut self, now: Now, from: ReplicaId, reply: VoteReply) {
+    pub(super) fn on_request_vote_reply(&mut self, now: Now, from: ReplicaId, reply: RequestVoteReply) {
         let campaign_term = match (&self.role, reply.ballot) {
-            (Role::PreCandidate(_), Ballot::Pre) => self.term().next(),
-            (Role::Candidate(_), Ballot::Real) => self.term(),
+            (Role::PreCandidate(_), VoteKind::PreVote) => self.term().next(),
+            (Role::Candidate(_), VoteKind::Vote) => self.term(),
             (
                 Role::Follower(_)
                 | Role::PreCandidate(_)
                 | Role::Candidate(_)
                 | Role::Leader(_)
                 | Role::Faulted(_),
-                Ballot::Pre | Ballot::Real,
+                VoteKind::PreVote | VoteKind::Vote,
             ) => return,
         };
         // Who has no vote may have been asked all the same: see `stand`.
@@ -253,7 +253,7 @@ impl Replica {
     /// Lost: somebody else leads, will win, or does not know yet that the leader is gone.
     fn retry_later(&mut self, now: Now) {
         let election = self.settings.timing.election;
-        let deadline = now.monotonic + self.draw_duration(election / 4, election / 4) + self.hesitation();
+        let deadline = now.monotonic + self.draw_duration(election / 4, election / 4) + self.election_delay();
         self.role = Role::Follower(Follower { leader: None, deadline });
     }
 
@@ -265,14 +265,14 @@ impl Replica {
         let rank = self.rank_behind(replica);
         let step = self.settings.timing.election / 16;
         let wait = self.draw_duration(step * rank, step / 2 + Duration::from_nanos(1));
-        let hesitation = self.hesitation();
+        let election_delay = self.election_delay();
         // No hint shortens a promise: the leader may be well, and serve reads.
         self.bound = self.bound.filter(|_| !mutant!(DisconnectEndsLeasePromise));
         let free = self.bound_until(now).unwrap_or(now.monotonic);
         let Role::Follower(Follower { leader: Some(following), deadline }) = &mut self.role else { return };
         if following.leader == replica && !mutant!(LeaderDisconnectIgnored) {
             following.unreachable = true;
-            *deadline = (*deadline).min(free + wait + hesitation);
+            *deadline = (*deadline).min(free + wait + election_delay);
         }
     }
 

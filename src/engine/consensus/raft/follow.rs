@@ -5,7 +5,7 @@ use super::{
     contract::{AppendPlan, EntrySource, Output},
     durability::Change,
     log::TermRuns,
-    message::{Append, AppendOutcome, AppendReply, Beat, BeatReply, Body, EntryRange},
+    message::{Append, AppendOutcome, AppendReply, Body, EntryRange, Heartbeat, HeartbeatReply},
     replica::Replica,
     role::{Follower, Following, Role},
     types::{Index, Now, PayloadId, Position, ReplicaId, Round},
@@ -269,9 +269,9 @@ impl Replica {
     }
 
     /// The leader is alive, and wants to know whether it still leads.
-    pub(super) fn on_beat(&mut self, now: Now, beat: Beat) {
-        let round = self.confirmable(beat.round);
-        let promise = beat.promise.filter(|_| round == beat.round);
+    pub(super) fn on_heartbeat(&mut self, now: Now, heartbeat: Heartbeat) {
+        let round = self.confirmable(heartbeat.round);
+        let promise = heartbeat.promise.filter(|_| round == heartbeat.round);
         if let Some(promise) = promise {
             self.give_promise(now, promise);
         }
@@ -281,13 +281,13 @@ impl Replica {
         if let Some(verified) =
             verified.max(Some(self.log.last().index).filter(|_| mutant!(FollowerCommitsUnverified)))
         {
-            self.learn_commit(beat.commit.min(verified));
+            self.learn_commit(heartbeat.commit.min(verified));
         }
-        if !beat.silence.is_zero() && verified == Some(self.log.last().index) {
-            self.expect_silence(beat.silence);
+        if !heartbeat.silence.is_zero() && verified == Some(self.log.last().index) {
+            self.expect_silence(heartbeat.silence);
         }
-        let reply = BeatReply { round, verified, promised: promise.is_some() };
-        self.send_in_term(leader, Body::BeatReply(reply));
+        let reply = HeartbeatReply { round, verified, promised: promise.is_some() };
+        self.send_in_term(leader, Body::HeartbeatReply(reply));
     }
 
     /// The round that an answer confirms. One whose disk may have forgotten a vote cannot say who leads, and confirms none.
@@ -299,7 +299,7 @@ impl Replica {
     pub(super) fn answer_stale_leader(&mut self, from: ReplicaId) {
         self.send_in_term(
             from,
-            Body::BeatReply(BeatReply { round: Round(0), verified: None, promised: false }),
+            Body::HeartbeatReply(HeartbeatReply { round: Round(0), verified: None, promised: false }),
         );
     }
 

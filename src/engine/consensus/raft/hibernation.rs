@@ -16,7 +16,7 @@ use core::time::Duration;
 use kotoba_base::limits::HIBERNATION_MAX;
 
 use super::{
-    message::{BeatReply, Body},
+    message::{Body, HeartbeatReply},
     progress::{Progress, Stage},
     replica::Replica,
     role::{Follower, Leader, Pace, Role},
@@ -62,7 +62,7 @@ impl Replica {
             && !mutant!(HibernatingLeaderNeverWakes)
         {
             leader.pace = Pace::Busy;
-            leader.next_beat = timing.next_beat(now.monotonic);
+            leader.next_heartbeat = timing.next_heartbeat(now.monotonic);
             // Nobody was to be asked since the last heartbeat: that time is held against nobody, and excuses nobody who
             // was missed before, or while this process stood still for longer than that.
             let unasked = if mutant!(WakeRevivesSilentVoters) {
@@ -115,10 +115,10 @@ impl Replica {
     }
 
     /// When the leader's next heartbeat is due, after one at `now`.
-    pub(super) fn beat_after(&self, leader: &Leader, now: Instant) -> Instant {
+    pub(super) fn heartbeat_after(&self, leader: &Leader, now: Instant) -> Instant {
         match leader.pace {
-            Pace::Busy => self.settings.timing.next_beat(now),
-            Pace::Rest { silence, .. } => self.settings.timing.next_beat(now + silence),
+            Pace::Busy => self.settings.timing.next_heartbeat(now),
+            Pace::Rest { silence, .. } => self.settings.timing.next_heartbeat(now + silence),
         }
     }
 
@@ -133,8 +133,8 @@ impl Replica {
             *deadline = now.monotonic + following.patience;
             // An answer to no heartbeat: whoever lacks something does not let its leader rest.
             let leader = following.leader;
-            let reply = BeatReply { round: Round(0), verified: None, promised: false };
-            self.send_in_term(leader, Body::BeatReply(reply));
+            let reply = HeartbeatReply { round: Round(0), verified: None, promised: false };
+            self.send_in_term(leader, Body::HeartbeatReply(reply));
         }
     }
 

@@ -8,7 +8,9 @@ use core::{num::NonZeroU64, time::Duration};
 use super::{
     contract::{AppendPlan, BusyReason, EntrySource, Output, Proposal, Refusal},
     log::TermRuns,
-    message::{Append, AppendOutcome, AppendReply, Beat, BeatReply, Body, Configurations, EntryRange},
+    message::{
+        Append, AppendOutcome, AppendReply, Body, Configurations, EntryRange, Heartbeat, HeartbeatReply,
+    },
     progress::{Progress, Sending, Stage, Window},
     quorum,
     replica::Replica,
@@ -103,7 +105,8 @@ impl Replica {
     /// Something is due.
     pub(super) fn leader_tick(&mut self, now: Now) {
         let Role::Leader(leader) = &self.role else { return };
-        let (check, beat) = (leader.quorum_check <= now.monotonic, leader.next_beat <= now.monotonic);
+        let (check, heartbeat) =
+            (leader.quorum_check <= now.monotonic, leader.next_heartbeat <= now.monotonic);
         if check && !self.still_leads(now) {
             if !self.is_at_rest() {
                 self.step_down(now);
@@ -113,7 +116,7 @@ impl Replica {
             self.wake(now);
         }
         self.commit_when_free(now);
-        if beat && self.leads_on(now) {
+        if heartbeat && self.leads_on(now) {
             self.consider_lone_copy(now);
             self.choose_pace(now);
             self.start_round(now);
@@ -127,7 +130,7 @@ impl Replica {
             // Nobody answers a leader that is silent.
             leader.quorum_check = match leader.pace {
                 Pace::Busy => now.monotonic + election,
-                Pace::Rest { .. } => leader.next_beat + election / 2,
+                Pace::Rest { .. } => leader.next_heartbeat + election / 2,
             };
         }
     }
@@ -172,11 +175,11 @@ impl Replica {
     pub(super) fn start_round(&mut self, now: Now) {
         let commit = if mutant!(HeartbeatCommitsLastIndex) { self.log.last().index } else { self.commit };
         let Role::Leader(leader) = &self.role else { return };
-        let next_beat = self.beat_after(leader, now.monotonic);
+        let next_heartbeat = self.heartbeat_after(leader, now.monotonic);
         let Some(leader) = self.leader_mut() else { return };
         let round = leader.round.next();
         leader.round = round;
-        leader.next_beat = next_beat;
+        leader.next_heartbeat = next_heartbeat;
         let silence = match leader.pace {
             Pace::Busy => Duration::ZERO,
             Pace::Rest { silence, .. } => silence,
@@ -186,9 +189,9 @@ impl Replica {
         for at in 0..followers {
             let leader = self.leader_mut().expect("it was when the round began");
             let (follower, progress) = &mut leader.followers[at];
-            progress.sent_at_beat = progress.next.previous();
-            let (follower, sent) = (*follower, progress.sent_at_beat);
-            self.send(follower, Body::Beat(Beat { commit, round, sent, silence, promise }));
+            progress.sent_at_heartbeat = progress.next.previous();
+            let (follower, sent) = (*follower, progress.sent_at_heartbeat);
+            self.send(follower, Body::Heartbeat(Heartbeat { commit, round, sent, silence, promise }));
         }
     }
 
@@ -313,7 +316,7 @@ impl Replica {
     }
 
     /// A follower answered a heartbeat: a lost message shows in what it holds.
-    pub(super) fn on_beat_reply(&mut self, now: Now, from: ReplicaId, reply: BeatReply) {
+    pub(super) fn on_heartbeat_reply(&mut self, now: Now, from: ReplicaId, reply: HeartbeatReply) {
         if reply.verified != Some(self.log.last().index) {
             self.wake(now);
         }
@@ -341,21 +344,21 @@ impl Replica {
             {
                 progress.probe_from(progress.matched.next());
             }
-            Stage::Replicate { .. } if latest && held < progress.sent_at_beat => {
+            Stage::Replicate { .. } if latest && held < progress.sent_at_heartbeat => {
                 // Messages may overtake each other, so a gap counts when it is still there a heartbeat later.
-                if progress.behind_at_beat == Some(held) {
-                    progress.behind_at_beat = None;
+                if progress.behind_at_heartbeat == Some(held) {
+                    progress.behind_at_heartbeat = None;
                     progress.probe_from(progress.matched.next());
                 } else {
-                    progress.behind_at_beat = Some(held);
+                    progress.behind_at_heartbeat = Some(held);
                 }
             }
             Stage::Replicate { .. } => {
-                progress.behind_at_beat = None;
+                progress.behind_at_heartbeat = None;
                 // It holds everything but has not said that it is durable: its disk is slow, or its
                 // acknowledgement was lost. Only asking again tells which.
-                if latest && progress.matched < progress.sent_at_beat && !mutant!(LostAckNotRequested) {
-                    let asked = progress.sent_at_beat;
+                if latest && progress.matched < progress.sent_at_heartbeat && !mutant!(LostAckNotRequested) {
+                    let asked = progress.sent_at_heartbeat;
                     self.ask_for_acknowledgement(from, asked);
                 }
             }

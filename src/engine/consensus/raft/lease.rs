@@ -22,7 +22,7 @@ use core::time::Duration;
 
 use super::{
     durability::Change,
-    message::{CampaignReason, VoteAsk},
+    message::{CampaignReason, RequestVote},
     quorum,
     replica::Replica,
     role::{Follower, Role},
@@ -173,7 +173,7 @@ impl Replica {
 
     /// Whether a promise forbids this vote: but for one that the leader it was given to has asked for itself,
     /// in the term behind its own. That leader reads by lease no more.
-    pub(super) fn is_bound_against(&self, now: Now, ask: &VoteAsk) -> bool {
+    pub(super) fn is_bound_against(&self, now: Now, ask: &RequestVote) -> bool {
         let released =
             |bound: Bound| ask.reason == CampaignReason::Transfer && bound.term < ask.campaign_term;
         self.bound_until(now).is_some() && !self.bound.is_some_and(released)

@@ -35,17 +35,17 @@ const _: () = assert!(size_of::<Message>() <= 128);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
     /// A candidate asks for a vote, or whether it would get one.
-    VoteAsk(VoteAsk),
-    /// The answer to a [`VoteAsk`].
-    VoteReply(VoteReply),
+    RequestVote(RequestVote),
+    /// The answer to a [`RequestVote`].
+    RequestVoteReply(RequestVoteReply),
     /// A leader extends a follower's log.
     Append(Append),
     /// The answer to an [`Append`], given once what it accepts is durable.
     AppendReply(AppendReply),
     /// A leader is alive and asks whether it still leads.
-    Beat(Beat),
-    /// The answer to a [`Beat`].
-    BeatReply(BeatReply),
+    Heartbeat(Heartbeat),
+    /// The answer to a [`Heartbeat`].
+    HeartbeatReply(HeartbeatReply),
     /// A chunk of a snapshot.
     SnapshotChunk(Box<SnapshotChunk>),
     /// A leader tells a witness where the log begins. That is all the state it needs.
@@ -57,18 +57,18 @@ pub enum Body {
     /// A leader wants a voter to take over.
     TimeoutNow(TimeoutNow),
     /// A follower wants to read.
-    ReadAsk(ReadAsk),
-    /// The answer to a [`ReadAsk`].
-    ReadReply(ReadReply),
+    ReadIndex(ReadIndex),
+    /// The answer to a [`ReadIndex`].
+    ReadIndexReply(ReadIndexReply),
 }
 
 /// Whether a ballot counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Ballot {
+pub enum VoteKind {
     /// A pre-vote (Raft thesis, section 9.6): changes nobody's term or vote.
-    Pre,
+    PreVote,
     /// The election itself.
-    Real,
+    Vote,
 }
 
 /// Why a candidate stands.
@@ -82,9 +82,9 @@ pub enum CampaignReason {
 
 /// A candidate asks for a vote (Raft paper, figure 2: RequestVote).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct VoteAsk {
+pub struct RequestVote {
     /// Whether it counts.
-    pub ballot: Ballot,
+    pub ballot: VoteKind,
     /// The term the candidate would lead: its own for a real ballot, one more for a pre-vote.
     pub campaign_term: Term,
     /// The last entry of the candidate's log.
@@ -93,11 +93,11 @@ pub struct VoteAsk {
     pub reason: CampaignReason,
 }
 
-/// The answer to a [`VoteAsk`].
+/// The answer to a [`RequestVote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct VoteReply {
+pub struct RequestVoteReply {
     /// The ballot answered.
-    pub ballot: Ballot,
+    pub ballot: VoteKind,
     /// The campaign answered: a reply to an earlier one counts for nothing.
     pub campaign_term: Term,
     /// Whether the vote is given.
@@ -211,7 +211,7 @@ impl fmt::Debug for AppendOutcome {
 
 /// A leader is alive. Coalesced per peer by `multiraft`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Beat {
+pub struct Heartbeat {
     /// The leader's commit index.
     pub commit: Index,
     /// The read round this heartbeat confirms.
@@ -224,9 +224,9 @@ pub struct Beat {
     pub promise: Option<Promise>,
 }
 
-/// The answer to a [`Beat`].
+/// The answer to a [`Heartbeat`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct BeatReply {
+pub struct HeartbeatReply {
     /// The round confirmed.
     pub round: Round,
     /// The last index known to equal the leader's, durable or not; none while nothing is verified.
@@ -293,7 +293,7 @@ pub struct TimeoutNow {
 
 /// Names a question of a follower to its leader. No two have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Question {
+pub struct ReadIndexId {
     /// The life of the follower's process.
     pub boot: BootEpoch,
     /// Its place among the questions of that life.
@@ -302,18 +302,18 @@ pub struct Question {
 
 /// A follower asks at which index linearizable reads may be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ReadAsk {
+pub struct ReadIndex {
     /// The question.
-    pub question: Question,
+    pub question: ReadIndexId,
     /// What the answer may rest on.
     pub mode: ReadMode,
 }
 
-/// The answer to a [`ReadAsk`].
+/// The answer to a [`ReadIndex`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ReadReply {
+pub struct ReadIndexReply {
     /// The question answered.
-    pub question: Question,
+    pub question: ReadIndexId,
     /// The index; none where the one who was asked does not lead, or takes no more reads now.
     pub index: Option<Index>,
 }

@@ -45,9 +45,9 @@ pub(super) struct Progress {
     /// When the latest round began in which it promised to help elect nobody.
     pub(super) promised: Option<Instant>,
     /// The last index sent when the latest heartbeat left.
-    pub(super) sent_at_beat: Index,
+    pub(super) sent_at_heartbeat: Index,
     /// What it held at the last heartbeat, where that was less than it had been sent.
-    pub(super) behind_at_beat: Option<Index>,
+    pub(super) behind_at_heartbeat: Option<Index>,
     /// It was to send another follower the state and did not. It is not asked again in this term.
     pub(super) no_delegate: bool,
 }
@@ -132,8 +132,8 @@ impl Progress {
             round: Round(0),
             rewound: Round(0),
             promised: None,
-            sent_at_beat: Index::ZERO,
-            behind_at_beat: None,
+            sent_at_heartbeat: Index::ZERO,
+            behind_at_heartbeat: None,
             no_delegate: false,
         }
     }

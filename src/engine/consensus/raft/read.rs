@@ -81,7 +81,7 @@ impl Replica {
     fn tell_reader(&mut self, reader: Reader, index: Index) {
         match reader {
             Reader::Here(read) => self.outputs.push_back(Output::ReadReady { read, index }),
-            Reader::Follower(follower, question) => self.answer_read_ask(follower, question, Some(index)),
+            Reader::Follower(follower, question) => self.answer_read_index(follower, question, Some(index)),
         }
     }
 

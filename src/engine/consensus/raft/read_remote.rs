@@ -16,7 +16,7 @@ use kotoba_base::limits::READS_WAITING_MAX;
 
 use super::{
     contract::{BusyReason, Output, ReadMode, Refusal},
-    message::{Body, Question, ReadAsk, ReadReply},
+    message::{Body, ReadIndex, ReadIndexId, ReadIndexReply},
     replica::Replica,
     role::{Follower, Reader, Role},
     types::{Index, Instant, Now, ReadId, ReplicaId, Term},
@@ -43,7 +43,7 @@ pub(super) struct AskedReads {
 /// A question that was asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct UnderWay {
-    ask: ReadAsk,
+    ask: ReadIndex,
     asked: Instant,
     reads: Vec<ReadId>,
 }
@@ -93,11 +93,11 @@ impl Replica {
             return;
         }
         asked.questions += 1;
-        let question = Question { boot: self.settings.boot, number: asked.questions };
-        let ask = ReadAsk { question, mode: asked.mode };
+        let question = ReadIndexId { boot: self.settings.boot, number: asked.questions };
+        let ask = ReadIndex { question, mode: asked.mode };
         let reads = core::mem::take(&mut asked.waiting);
         asked.under_way = Some(UnderWay { ask, asked: now.monotonic, reads });
-        self.send_in_term(leader, Body::ReadAsk(ask));
+        self.send_in_term(leader, Body::ReadIndex(ask));
     }
 
     /// When the question that is under way has to be asked again.
@@ -115,13 +115,13 @@ impl Replica {
         {
             under_way.asked = now.monotonic;
             let ask = under_way.ask;
-            self.send_in_term(leader, Body::ReadAsk(ask));
+            self.send_in_term(leader, Body::ReadIndex(ask));
             self.doubt_silence(now);
         }
     }
 
     /// The leader answered.
-    pub(super) fn on_read_reply(&mut self, now: Now, from: ReplicaId, reply: ReadReply) {
+    pub(super) fn on_read_index_reply(&mut self, now: Now, from: ReplicaId, reply: ReadIndexReply) {
         let asked = self.asked.leader.is_some_and(|(leader, _)| leader == from);
         let answers = |under_way: &mut UnderWay| {
             asked && (under_way.ask.question == reply.question || mutant!(StaleReadIndexReplyAccepted))
@@ -186,7 +186,7 @@ impl Replica {
     }
 
     /// A follower wants to read.
-    pub(super) fn on_read_ask(&mut self, now: Now, from: ReplicaId, ask: ReadAsk) {
+    pub(super) fn on_read_index(&mut self, now: Now, from: ReplicaId, ask: ReadIndex) {
         let full = |reads: usize| reads >= self.settings.limits.reads_waiting;
         let takes = match &self.role {
             Role::Leader(leader) => {
@@ -198,11 +198,11 @@ impl Replica {
         if takes {
             self.confirm(now, Reader::Follower(from, ask.question), ask.mode);
         } else {
-            self.answer_read_ask(from, ask.question, None);
+            self.answer_read_index(from, ask.question, None);
         }
     }
 
-    pub(super) fn answer_read_ask(&mut self, to: ReplicaId, question: Question, index: Option<Index>) {
-        self.send_in_term(to, Body::ReadReply(ReadReply { question, index }));
+    pub(super) fn answer_read_index(&mut self, to: ReplicaId, question: ReadIndexId, index: Option<Index>) {
+        self.send_in_term(to, Body::ReadIndexReply(ReadIndexReply { question, index }));
     }
 }

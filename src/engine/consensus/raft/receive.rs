@@ -6,7 +6,7 @@
 use kotoba_base::limits::APPEND_ENTRIES_MAX;
 
 use super::{
-    message::{Append, Ballot, Body, CampaignReason, Delegate, Message, SnapshotChunk},
+    message::{Append, Body, CampaignReason, Delegate, Message, SnapshotChunk, VoteKind},
     replica::Replica,
     role::{Follower, Role},
     types::{Index, Now, PayloadId, Position, ReplicaId, Term},
@@ -35,13 +35,13 @@ impl Replica {
             self.adopt_term(now, furthest);
             return;
         }
-        if let Body::VoteAsk(ask) = body {
-            self.on_vote_ask(now, from, *ask);
+        if let Body::RequestVote(ask) = body {
+            self.on_request_vote(now, from, *ask);
             return;
         }
         let late = mutant!(StaleTermChunkAccepted) && matches!(body, Body::SnapshotChunk(_));
         let deaf = mutant!(PreVoteRejectionTermIgnored)
-            && matches!(body, Body::VoteReply(reply) if reply.ballot == Ballot::Pre && !reply.granted);
+            && matches!(body, Body::RequestVoteReply(reply) if reply.ballot == VoteKind::PreVote && !reply.granted);
         let deaf = deaf || mutant!(LeaderIgnoresHigherTerm) && matches!(self.role, Role::Leader(_));
         if term > self.term() && !deaf {
             self.adopt_term(now, term);
@@ -55,10 +55,10 @@ impl Replica {
         if term < self.term() && !late {
             match body {
                 // A pre-vote raises nobody's term, so the one who answers it may be behind, and stay so.
-                Body::VoteReply(reply)
-                    if reply.ballot == Ballot::Pre && !mutant!(LowerTermPreVoteDropped) =>
+                Body::RequestVoteReply(reply)
+                    if reply.ballot == VoteKind::PreVote && !mutant!(LowerTermPreVoteDropped) =>
                 {
-                    self.on_vote_reply(now, from, *reply);
+                    self.on_request_vote_reply(now, from, *reply);
                 }
                 body => self.teach_term(from, body),
             }
@@ -68,16 +68,16 @@ impl Replica {
             Body::Append(ref append) if append.gives_back() => {
                 self.take_given(now, from, &append.entries, payload);
             }
-            Body::VoteAsk(_) => unreachable!("handled before terms are compared"),
-            Body::VoteReply(reply) => self.on_vote_reply(now, from, reply),
+            Body::RequestVote(_) => unreachable!("handled before terms are compared"),
+            Body::RequestVoteReply(reply) => self.on_request_vote_reply(now, from, reply),
             Body::Append(ref append) => {
                 if self.accept_leader(now, from) {
                     self.on_append(now, append, payload);
                 }
             }
-            Body::Beat(beat) => {
+            Body::Heartbeat(heartbeat) => {
                 if self.accept_leader(now, from) {
-                    self.on_beat(now, beat);
+                    self.on_heartbeat(now, heartbeat);
                 }
             }
             Body::SnapshotChunk(ref chunk) => {
@@ -102,9 +102,9 @@ impl Replica {
                 self.heard_from(now, from, reply.round);
                 self.on_append_reply(now, from, reply);
             }
-            Body::BeatReply(reply) => {
+            Body::HeartbeatReply(reply) => {
                 self.heard_from(now, from, reply.round);
-                self.on_beat_reply(now, from, reply);
+                self.on_heartbeat_reply(now, from, reply);
             }
             Body::SnapshotReply(reply) => self.on_snapshot_reply(now, from, reply),
             Body::Delegate(ref delegate) => self.on_delegate(now, from, delegate),
@@ -113,8 +113,8 @@ impl Replica {
                     self.on_timeout_now(now, from, ask);
                 }
             }
-            Body::ReadAsk(ask) => self.on_read_ask(now, from, ask),
-            Body::ReadReply(reply) => self.on_read_reply(now, from, reply),
+            Body::ReadIndex(ask) => self.on_read_index(now, from, ask),
+            Body::ReadIndexReply(reply) => self.on_read_index_reply(now, from, reply),
         }
     }
 
@@ -122,7 +122,7 @@ impl Replica {
     fn teach_term(&mut self, from: ReplicaId, body: &Body) {
         match body {
             Body::Append(_)
-            | Body::Beat(_)
+            | Body::Heartbeat(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::TimeoutNow(_)
@@ -131,19 +131,19 @@ impl Replica {
                 self.answer_stale_leader(from);
             }
             Body::Append(_)
-            | Body::Beat(_)
+            | Body::Heartbeat(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
-            | Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            | Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
-            | Body::BeatReply(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => {}
             // The leader it asks has long been followed by another.
-            Body::ReadAsk(ask) => self.answer_read_ask(from, ask.question, None),
+            Body::ReadIndex(ask) => self.answer_read_index(from, ask.question, None),
         }
     }
 
@@ -176,12 +176,12 @@ impl Replica {
 fn is_well_formed(term: Term, body: &Body) -> bool {
     let sane = |position| is_sane(term, position);
     match body {
-        Body::VoteAsk(ask) => {
+        Body::RequestVote(ask) => {
             let expected = match ask.ballot {
-                Ballot::Pre => term.next(),
-                Ballot::Real => term,
+                VoteKind::PreVote => term.next(),
+                VoteKind::Vote => term,
             };
-            let reasoned = ask.ballot == Ballot::Real || ask.reason == CampaignReason::LeaderLost;
+            let reasoned = ask.ballot == VoteKind::Vote || ask.reason == CampaignReason::LeaderLost;
             ask.campaign_term == expected && sane(ask.last) && reasoned
         }
         Body::TimeoutNow(ask) => sane(ask.last),
@@ -195,13 +195,13 @@ fn is_well_formed(term: Term, body: &Body) -> bool {
         Body::LogStart(start) => {
             sane(start.position) && start.position.index > Index::ZERO && start.configuration.check().is_ok()
         }
-        Body::VoteReply(_)
+        Body::RequestVoteReply(_)
         | Body::AppendReply(_)
-        | Body::Beat(_)
-        | Body::BeatReply(_)
+        | Body::Heartbeat(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotReply(_)
-        | Body::ReadAsk(_) => true,
-        Body::ReadReply(reply) => reply.index.is_none_or(|index| index.0 <= NUMBER_MAX),
+        | Body::ReadIndex(_) => true,
+        Body::ReadIndexReply(reply) => reply.index.is_none_or(|index| index.0 <= NUMBER_MAX),
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Settings {
     pub witness: bool,
 }
 
-/// The time-outs of a replica. All of a group should have the same, but for their hesitation.
+/// The time-outs of a replica. All of a group should have the same, but for their election_delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// How often a leader is heard of when it has nothing to say.
@@ -60,7 +60,7 @@ pub struct Timing {
     /// The priority of this replica: how much longer than others it waits for a leader before it stands
     /// for election, an election time-out at most. That halves with each time-out in which there is none,
     /// so that it costs no more than one where the others are gone.
-    pub hesitation: Duration,
+    pub election_delay: Duration,
     /// What reads by lease rest on. Without it they are confirmed like any other.
     pub lease: Option<LeaseTerms>,
 }
@@ -68,7 +68,7 @@ pub struct Timing {
 impl Timing {
     /// When a leader that heartbeats at `now` heartbeats next. Heartbeats fall on a grid of the node's clock, so that
     /// those of all groups leave together.
-    pub(crate) fn next_beat(&self, now: Instant) -> Instant {
+    pub(crate) fn next_heartbeat(&self, now: Instant) -> Instant {
         let interval = u64::try_from(self.heartbeat.as_nanos()).unwrap_or(u64::MAX).max(1);
         Instant((now.0 / interval).saturating_add(1).saturating_mul(interval))
     }
@@ -81,7 +81,7 @@ impl Default for Timing {
             election: Duration::from_millis(600),
             hibernation: None,
             disk_stall: Duration::from_secs(5),
-            hesitation: Duration::ZERO,
+            election_delay: Duration::ZERO,
             lease: None,
         }
     }
@@ -397,7 +397,7 @@ impl Replica {
                 stall.into_iter().chain(leader.free_at).min()
             }
             Role::Leader(leader) => {
-                let due = leader.next_beat.min(leader.quorum_check);
+                let due = leader.next_heartbeat.min(leader.quorum_check);
                 Some(leader.free_at.map_or(due, |at| at.min(due)))
             }
             Role::Faulted(_) => None,
@@ -447,9 +447,9 @@ impl Replica {
         self.settings.timing
     }
 
-    /// Changes [`Timing::hesitation`], its election delay, from the next time-out on.
-    pub fn set_hesitation(&mut self, hesitation: Duration) {
-        self.settings.timing.hesitation = hesitation;
+    /// Changes [`Timing::election_delay`], its election delay, from the next time-out on.
+    pub fn set_election_delay(&mut self, election_delay: Duration) {
+        self.settings.timing.election_delay = election_delay;
     }
 
     /// The life of the node it belongs to.

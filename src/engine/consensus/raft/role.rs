@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::{
     contract::{BuiltSnapshot, RoleKind, WriteFault},
     lease::Lease,
-    message::Question,
+    message::ReadIndexId,
     progress::{Progress, Window},
     types::{Index, Instant, ReadId, ReplicaId, Round},
     witness::Witnessed,
@@ -108,7 +108,7 @@ pub(super) struct Leader {
     pub(super) free_at: Option<Instant>,
     /// Rounds started.
     pub(super) round: Round,
-    pub(super) next_beat: Instant,
+    pub(super) next_heartbeat: Instant,
     pub(super) pace: Pace,
     /// When something last happened that others had to learn.
     pub(super) active: Instant,
@@ -172,7 +172,7 @@ pub(super) enum Reader {
     /// A read of the leader's own embedder.
     Here(ReadId),
     /// All reads that a follower asked for together.
-    Follower(ReplicaId, Question),
+    Follower(ReplicaId, ReadIndexId),
 }
 
 /// Reads that wait to be confirmed.

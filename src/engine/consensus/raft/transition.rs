@@ -37,7 +37,7 @@ impl Replica {
 
     /// Waits for a leader, for a full time-out.
     pub(super) fn await_leader(&mut self, now: Now) {
-        let deadline = now.monotonic + self.election_timeout() + self.hesitation();
+        let deadline = now.monotonic + self.election_timeout() + self.election_delay();
         self.role = Role::Follower(Follower { leader: None, deadline });
     }
 
@@ -61,7 +61,7 @@ impl Replica {
     #[cold]
     fn begin_to_follow(&mut self, now: Now, leader: ReplicaId) {
         self.leaderless = 0;
-        let patience = self.election_timeout() + self.hesitation();
+        let patience = self.election_timeout() + self.election_delay();
         let following = Following {
             leader,
             heard: now.monotonic,
@@ -120,7 +120,7 @@ impl Replica {
             free_at: self.free_to_commit_at(wished_for),
             followers,
             round: Round(0),
-            next_beat: self.settings.timing.next_beat(now.monotonic),
+            next_heartbeat: self.settings.timing.next_heartbeat(now.monotonic),
             pace: Pace::Busy,
             active: now.monotonic,
             quorum_check: now.monotonic + self.settings.timing.election,
@@ -169,17 +169,17 @@ impl Replica {
     }
 
     /// How much longer this replica waits than one of the highest priority.
-    pub(super) fn hesitation(&self) -> core::time::Duration {
+    pub(super) fn election_delay(&self) -> core::time::Duration {
         let timing = self.settings.timing;
-        if mutant!(LowPriorityNeverCampaigns) && !timing.hesitation.is_zero() {
+        if mutant!(LowPriorityNeverCampaigns) && !timing.election_delay.is_zero() {
             return core::time::Duration::from_secs(1 << 20);
         }
-        timing.hesitation.min(timing.election) / (1 << self.leaderless.min(16))
+        timing.election_delay.min(timing.election) / (1 << self.leaderless.min(16))
     }
 
     /// Candidates that split the vote meet again soon, at different times.
     fn candidate_deadline(&mut self, now: Now) -> Instant {
         let election = self.settings.timing.election;
-        now.monotonic + self.draw_duration(election / 2, election / 2) + self.hesitation()
+        now.monotonic + self.draw_duration(election / 2, election / 2) + self.election_delay()
     }
 }

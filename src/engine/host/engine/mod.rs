@@ -4,7 +4,7 @@
 //! order is safe. [`Host`](super::Host) runs them first in, first out; the simulator delays and reorders them, and checks
 //! what passes in between. That is why this module is public; its interface is not stable.
 //!
-//! A scheduler has one duty: when a method returns an input, it passes that to [`Engine::handle`] next, and then every
+//! A scheduler has one role: when a method returns an input, it passes that to [`Engine::handle`] next, and then every
 //! output of [`Engine::next_output`] to [`Engine::process`].
 
 mod apply;

@@ -157,9 +157,9 @@ impl ReplicaSet {
         self.node.set_routes(id, routes);
     }
 
-    /// See [`Node::set_hesitation`].
-    pub fn set_hesitation(&mut self, hesitation: Duration) {
-        self.node.set_hesitation(hesitation);
+    /// See [`Node::set_election_delay`].
+    pub fn set_election_delay(&mut self, election_delay: Duration) {
+        self.node.set_election_delay(election_delay);
     }
 
     /// See [`Node::excuse_lateness`].

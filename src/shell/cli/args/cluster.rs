@@ -26,11 +26,11 @@ pub(crate) enum MemberCommand {
     /// Moves a node's partitions to the others and removes it. Its data directory cannot be used again.
     Remove(LeaveArgs),
     /// Makes a node a voter: it receives its share of the partitions.
-    Promote(DutyArgs),
+    Promote(MemberRoleArgs),
     /// Makes a node a learner: it has no vote, and a replica of every partition, for reads.
     Demote(LeaveArgs),
     /// Replaces a node's damaged replicas. The replacements receive everything from the other nodes.
-    Repair(DutyArgs),
+    Repair(MemberRoleArgs),
 }
 
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ pub(crate) struct AddMemberArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct DutyArgs {
+pub(crate) struct MemberRoleArgs {
     /// The node.
     #[arg(value_name = "NODE-ID")]
     pub(crate) node_id: String,
@@ -76,7 +76,7 @@ pub(crate) struct DutyArgs {
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
     #[command(flatten)]
-    pub(crate) duty: DutyArgs,
+    pub(crate) role: MemberRoleArgs,
     /// Accept N replicas of each partition, where fewer voters remain than the replication factor asks for.
     #[arg(long, alias = "copies", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) replicas: Option<u32>,

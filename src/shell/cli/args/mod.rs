@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 pub(crate) use self::{
     backup::{BackupArgs, RecoverCommand, RestoreArgs},
     client::{ConnectArgs, Consistency, Output, OutputArgs, RequestArgs, WriteConsistency},
-    cluster::{AddMemberArgs, DutyArgs, MemberCommand, MembersArgs, StatusArgs, VerifyArgs},
+    cluster::{AddMemberArgs, MemberCommand, MemberRoleArgs, MembersArgs, StatusArgs, VerifyArgs},
     graph::{
         BlockCommand, DeleteArgs, Direction, EdgeCommand, ExportArgs, FindArgs, GetArgs, NeighborsArgs,
         NodeCommand, QueryArgs, QueryOutput, RefusedCommand, SettleArgs, UpdateArgs,

@@ -6,7 +6,7 @@ use kotoba_base::limits::DATABASE_PARTITIONS_MAX;
 use kotoba_isolation::errors::failure;
 use kotoba_node::users::Login;
 use kotoba_placement::{
-    Duty, MetaState,
+    MemberRole, MetaState,
     database::{
         CopySource, DEFAULT_NAME, DatabaseCommand as Step, DatabaseId, DatabaseOptions, DatabaseRefusal,
         Directory, SYSTEM_NAME,
@@ -123,7 +123,7 @@ impl Databases {
             )));
         }
         let spare = (meta.voting().count()
-            + meta.active().filter(|(_, member)| member.duty == Duty::Learn).count())
+            + meta.active().filter(|(_, member)| member.role == MemberRole::Learner).count())
             as u64
             - copies;
         if secondaries > Some(spare) {

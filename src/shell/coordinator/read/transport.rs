@@ -25,7 +25,7 @@ use kotoba_node::{
     routing::Router,
     state::local::LocalReads,
 };
-use kotoba_placement::{Duty, PartitionId};
+use kotoba_placement::{MemberRole, PartitionId};
 use kotoba_query::{Pool, Share};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -238,7 +238,8 @@ impl ReadService {
 
     /// This node's follower or learner, if it can serve a read. A learner may be far from the leaders, so it serves pruned ones too.
     fn follower_for(&self, read: &AdmittedRead) -> Option<Arc<GroupHint>> {
-        let is_learner = || self.router.handle.meta().duty_of(self.router.peer()) == Some(Duty::Learn);
+        let is_learner =
+            || self.router.handle.meta().role_of(self.router.peer()) == Some(MemberRole::Learner);
         let group = Some(read.ask.partition.group())
             .filter(|_| read.admitted > Index::ZERO && (!is_pruned(read) || is_learner()))?;
         let replica = self.router.handle.hint(group)?;

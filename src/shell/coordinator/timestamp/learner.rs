@@ -12,7 +12,7 @@ use std::{
 use kotoba_base::level::FeatureLevel;
 use kotoba_graph::transaction::Entry;
 use kotoba_node::routing::Route;
-use kotoba_placement::{Duty, PartitionId};
+use kotoba_placement::{MemberRole, PartitionId};
 use kotoba_runtime::tasks::JoinSet;
 use kotoba_txn::Timestamp;
 use tokio::time::{Instant, sleep};
@@ -32,7 +32,7 @@ pub(crate) async fn keep_level(transactions: Weak<TransactionManager>) {
         if handle.shared.level() >= FeatureLevel::CHANGE_ROWS {
             return;
         }
-        if handle.meta().members.get(&handle.shared.peer).is_some_and(|own| own.duty == Duty::Learn) {
+        if handle.meta().members.get(&handle.shared.peer).is_some_and(|own| own.role == MemberRole::Learner) {
             transactions.level_clocks(&mut clocks).await;
         }
     }

@@ -85,8 +85,8 @@ use super::{
 /// The pause between two rounds of questions.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
-/// The duty by which a joining node asks to be a tie-breaker: to hold no partition.
-pub const TIE_BREAKER: v1::Duty = v1::Duty::Rest;
+/// The role by which a joining node asks to be a tie-breaker: to hold no partition.
+pub const TIE_BREAKER: v1::MemberRole = v1::MemberRole::Drained;
 
 /// How the node came to its cluster. Which one it is says its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -379,7 +379,7 @@ async fn ask_member(
         if member.level < FeatureLevel::TIE_BREAKERS {
             return Err(refused(ErrorCode::Unavailable, "nobody answers there who can do feature level 5"));
         }
-        request.set_duty(TIE_BREAKER);
+        request.set_role(TIE_BREAKER);
     }
     let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX);
     let patience = connector.network.request_timeout + connector.patience();

@@ -105,8 +105,8 @@ impl<V: Send + 'static> Driver<V> {
             Some(GroupMessage { group, message: self.unary.intercept(group, message)? })
         };
         let messages: Vec<_> = pulse.messages.into_iter().filter_map(for_stream).collect();
-        let (beats, replies) = wire::beats_to_wire(&messages);
-        self.peers.send_pulse(peer, pulse.boot, beats, replies);
+        let (heartbeats, replies) = wire::heartbeats_to_wire(&messages);
+        self.peers.send_pulse(peer, pulse.boot, heartbeats, replies);
     }
 
     /// Hands the queued writes, even none, to the log writer. It keeps the order of batches.

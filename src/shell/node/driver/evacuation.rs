@@ -26,10 +26,10 @@ impl<V: Send + 'static> Driver<V> {
         let (now, election) = (Instant::now(), self.settings.replica.election());
         if is_unfit != self.evacuation.is_some() {
             self.evacuation = is_unfit.then_some(Evacuation { attempts: 0, next_attempt: now });
-            self.replicas.set_hesitation(if is_unfit {
+            self.replicas.set_election_delay(if is_unfit {
                 election
             } else {
-                self.settings.replica.hesitation()
+                self.settings.replica.election_delay()
             });
             watcher::set(self.replicas.node());
         }
@@ -61,8 +61,8 @@ impl<V: Send + 'static> Driver<V> {
                     && replica.has_caught_up(place.replica)
             })
             .collect();
-        if !ready.iter().all(|place| self.peers.hesitates(place.peer)) {
-            ready.retain(|place| !self.peers.hesitates(place.peer));
+        if !ready.iter().all(|place| self.peers.has_election_delay(place.peer)) {
+            ready.retain(|place| !self.peers.has_election_delay(place.peer));
         }
         Some(ready[attempt.checked_rem(ready.len())?].replica)
     }

@@ -1,5 +1,5 @@
 //! Spreading leaderships. Each group has a [preferred leader](preferred_leaders) among the nodes that do not
-//! [hesitate](kotoba_rpc::types::RaftTuning::hesitation). Whoever leads in its place hands over, one group after the other,
+//! [delay elections](kotoba_rpc::types::RaftTuning::election_delay). Whoever leads in its place hands over, one group after the other,
 //! when the cluster has been quiet for a while. That is so after a node came, came back or recovered.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -103,7 +103,7 @@ impl<V: Send + 'static> Driver<V> {
 
     fn update_preferred_leaders(&mut self) {
         let hesitant =
-            self.meta.active().map(|(peer, _)| peer).filter(|peer| self.hesitates(*peer)).collect();
+            self.meta.active().map(|(peer, _)| peer).filter(|peer| self.has_election_delay(*peer)).collect();
         let basis: (_, _, Vec<_>) = (self.meta.map.epoch, self.shared.level(), hesitant);
         if self.leaderships.basis != basis {
             self.leaderships.preferred = preferred_leaders(
@@ -125,8 +125,8 @@ impl<V: Send + 'static> Driver<V> {
         let descriptor = self.meta.map.group(group).filter(|descriptor| descriptor.is_settled())?;
         // A node of low priority does not wait for an unfit one to recover.
         let is_skipped =
-            |peer| self.settings.replica.hesitates() && !self.shared.health.borrow().is_fit(peer);
-        let willing = |place: &&ReplicaPlace| !self.hesitates(place.peer) && !is_skipped(place.peer);
+            |peer| self.settings.replica.has_election_delay() && !self.shared.health.borrow().is_fit(peer);
+        let willing = |place: &&ReplicaPlace| !self.has_election_delay(place.peer) && !is_skipped(place.peer);
         let preferred = self.leaderships.preferred.get(&group);
         let preferred = descriptor.data_voters().filter(|place| Some(&place.peer) == preferred);
         let first = preferred.chain(descriptor.data_voters()).find(willing);
@@ -141,8 +141,12 @@ impl<V: Send + 'static> Driver<V> {
         ready.then_some(first.replica)
     }
 
-    fn hesitates(&self, peer: PeerId) -> bool {
-        if peer == self.shared.peer { self.settings.replica.hesitates() } else { self.peers.hesitates(peer) }
+    fn has_election_delay(&self, peer: PeerId) -> bool {
+        if peer == self.shared.peer {
+            self.settings.replica.has_election_delay()
+        } else {
+            self.peers.has_election_delay(peer)
+        }
     }
 
     /// Leadership was not taken over: whoever should have it is left alone for a while.

@@ -26,7 +26,7 @@ impl<V: Send + 'static> Driver<V> {
         for descriptor in meta.map.groups.iter().filter(|now| before.map.group(now.group) != Some(now)) {
             self.replicas.set_routes(descriptor.group, routes_of(meta, descriptor.group));
         }
-        if meta.duty_of(self.shared.peer).is_some() {
+        if meta.role_of(self.shared.peer).is_some() {
             let is_gone = |(group, state): &(&GroupId, &GroupState)| self.wanted(**group) != Some(state.id);
             let gone: Vec<GroupId> = self.groups.iter().filter(is_gone).map(|(&group, _)| group).collect();
             gone.into_iter().for_each(|group| self.end_replica(group));
@@ -43,7 +43,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Begins the replicas that the map has on this node, as far as they do not run.
     pub(super) fn begin_replicas(&mut self) {
         let (meta, own) = (Arc::clone(&self.meta), self.shared.peer);
-        if meta.duty_of(own).is_some() {
+        if meta.role_of(own).is_some() {
             meta.map.living_at(own).for_each(|(group, id)| self.begin_replica(group, id));
             self.submit_foundings();
         }

@@ -292,7 +292,7 @@ impl<V: Send + 'static> Driver<V> {
         message: Message,
         payload: Payload,
     ) {
-        if matches!(message.body, Body::VoteAsk(_))
+        if matches!(message.body, Body::RequestVote(_))
             && !LayoutId::of(group).is_genesis()
             && !self.groups.contains_key(&group)
         {

@@ -31,7 +31,7 @@ impl ReplicaSettings {
             election: tuning.election_timeout,
             hibernation: Some(tuning.hibernation).filter(|silence| !silence.is_zero()),
             lease: lease_terms(tuning),
-            hesitation: tuning.hesitation,
+            election_delay: tuning.election_delay,
             ..Timing::default()
         };
         Ok(Self { peer, boot, seed: u64::from_le_bytes(seed), timing })
@@ -43,13 +43,13 @@ impl ReplicaSettings {
     }
 
     /// The configured election delay.
-    pub(crate) fn hesitation(&self) -> Duration {
-        self.timing.hesitation
+    pub(crate) fn election_delay(&self) -> Duration {
+        self.timing.election_delay
     }
 
     /// Whether it leads only where nobody else can.
-    pub(crate) fn hesitates(&self) -> bool {
-        !self.timing.hesitation.is_zero()
+    pub(crate) fn has_election_delay(&self) -> bool {
+        !self.timing.election_delay.is_zero()
     }
 
     /// The settings of one replica. Each group draws its own random numbers.

@@ -35,9 +35,9 @@ enum AnswerKind {
 
 fn answer_kind(body: &Body) -> Option<AnswerKind> {
     match body {
-        Body::VoteAsk(_) | Body::VoteReply(_) => Some(AnswerKind::Vote),
+        Body::RequestVote(_) | Body::RequestVoteReply(_) => Some(AnswerKind::Vote),
         // A stale leader is answered like a heartbeat.
-        Body::Append(_) | Body::AppendReply(_) | Body::Beat(_) | Body::BeatReply(_) => {
+        Body::Append(_) | Body::AppendReply(_) | Body::Heartbeat(_) | Body::HeartbeatReply(_) => {
             Some(AnswerKind::Append)
         }
         Body::SnapshotChunk(_)
@@ -45,8 +45,8 @@ fn answer_kind(body: &Body) -> Option<AnswerKind> {
         | Body::SnapshotReply(_)
         | Body::Delegate(_)
         | Body::TimeoutNow(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_) => None,
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_) => None,
     }
 }
 
@@ -87,16 +87,16 @@ impl<V: Send + 'static> Driver<V> {
         let last = match &message.body {
             Body::Append(append) => append.entries.last().unwrap_or(append.prev).index,
             Body::AppendReply(_)
-            | Body::VoteAsk(_)
-            | Body::VoteReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
+            | Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
+            | Body::Heartbeat(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => Index::ZERO,
         };
         self.unary.waiting.push(Call { group, asker: message.from, kind, last, reply });
@@ -111,16 +111,16 @@ impl<V: Send + 'static> Driver<V> {
             }
             Body::Append(_)
             | Body::AppendReply(_)
-            | Body::VoteAsk(_)
-            | Body::VoteReply(_)
-            | Body::Beat(_)
-            | Body::BeatReply(_)
+            | Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
+            | Body::Heartbeat(_)
+            | Body::HeartbeatReply(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => Payload::None,
         };
         self.on_message(None, group, message, payload);

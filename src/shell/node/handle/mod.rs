@@ -472,5 +472,5 @@ impl NodeHandle {
 
 /// Whether a message answers a unary call of the given kind.
 pub(crate) fn answers(body: &Body) -> bool {
-    matches!(body, Body::VoteReply(_) | Body::AppendReply(_) | Body::BeatReply(_))
+    matches!(body, Body::RequestVoteReply(_) | Body::AppendReply(_) | Body::HeartbeatReply(_))
 }

@@ -67,8 +67,8 @@ impl LocalHello {
     }
 
     /// Says from now on that the node leads only where nobody else can.
-    pub fn hesitate(&self) {
-        self.0.write().expect("no holder of this lock panics").hesitates = true;
+    pub fn set_election_delay(&self) {
+        self.0.write().expect("no holder of this lock panics").has_election_delay = true;
     }
 
     /// Says from now on that the node can do feature levels up to this one.

@@ -185,8 +185,8 @@ async fn hand_on(
         hello: _,
         life,
         messages,
-        beats,
-        beat_replies,
+        heartbeats,
+        heartbeat_replies,
         mut forwards,
         forward_replies,
         group_members,
@@ -223,8 +223,11 @@ async fn hand_on(
             None => refuse(&forwards, &replier),
         }
     }
-    count(&peers.0.counters.messages_received, (messages.len() + beats.len() + beat_replies.len()) as u64);
-    let (frame, mut errors) = frame_from_wire(life, messages, &beats, &beat_replies);
+    count(
+        &peers.0.counters.messages_received,
+        (messages.len() + heartbeats.len() + heartbeat_replies.len()) as u64,
+    );
+    let (frame, mut errors) = frame_from_wire(life, messages, &heartbeats, &heartbeat_replies);
     let (reports, malformed): (Vec<_>, Vec<_>) =
         group_members.iter().map(members_from_wire).partition(Result::is_ok);
     errors.extend(malformed.into_iter().filter_map(Result::err));

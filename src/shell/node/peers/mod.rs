@@ -168,7 +168,7 @@ struct Member {
     /// Where it said it is, if that is not where it is known to be.
     heard_at: Mutex<Option<String>>,
     /// It said that it leads only where nobody else can.
-    hesitates: AtomicBool,
+    has_election_delay: AtomicBool,
     /// The feature level that it said it can do.
     level: AtomicU32,
     /// Where it said that it serves Bolt; empty where it does not.
@@ -314,13 +314,13 @@ impl Peers {
         &self,
         peer: PeerId,
         life: BootEpoch,
-        beats: Vec<v1::Beat>,
-        replies: Vec<v1::BeatReply>,
+        heartbeats: Vec<v1::Heartbeat>,
+        replies: Vec<v1::HeartbeatReply>,
     ) {
-        let messages = (beats.len() + replies.len()) as u64;
+        let messages = (heartbeats.len() + replies.len()) as u64;
         let pushed = self
             .member_of(peer)
-            .map_or(Pushed::NotConnected, |member| member.queue.push_pulse(life, beats, replies));
+            .map_or(Pushed::NotConnected, |member| member.queue.push_pulse(life, heartbeats, replies));
         self.note(pushed, messages);
     }
 
@@ -443,7 +443,7 @@ impl Peers {
             bulk: BulkSender::default(),
             dialer: OnceLock::new(),
             heard_at: Mutex::default(),
-            hesitates: AtomicBool::default(),
+            has_election_delay: AtomicBool::default(),
             level: AtomicU32::default(),
             bolt: Mutex::default(),
             proof: Mutex::default(),
@@ -496,7 +496,7 @@ impl Peers {
         match recognised.and_then(|record| self.check_proof(record, hello).map(|()| record)) {
             Ok(record) => {
                 let member = &members.by_peer[&record.peer];
-                member.hesitates.store(hello.hesitates, Ordering::Relaxed);
+                member.has_election_delay.store(hello.has_election_delay, Ordering::Relaxed);
                 member.level.store(hello.feature_level, Ordering::Relaxed);
                 member.bolt.lock().expect("no holder of this lock panics").clone_from(&hello.bolt_address);
                 let proof = self.0.config.hello.answering(hello).proof;
@@ -618,8 +618,8 @@ impl Peers {
     }
 
     /// Whether a peer said that it leads only where nobody else can.
-    pub(crate) fn hesitates(&self, peer: PeerId) -> bool {
-        self.member_of(peer).is_some_and(|member| member.hesitates.load(Ordering::Relaxed))
+    pub(crate) fn has_election_delay(&self, peer: PeerId) -> bool {
+        self.member_of(peer).is_some_and(|member| member.has_election_delay.load(Ordering::Relaxed))
     }
 
     /// Whether there is a stream to a peer that said that it can do this feature level.

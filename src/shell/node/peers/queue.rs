@@ -70,8 +70,8 @@ struct State {
     messages: VecDeque<v1::RaftMessage>,
     /// This node's life, where the peer is to be told that it goes on.
     life: u64,
-    beats: Vec<v1::Beat>,
-    beat_replies: Vec<v1::BeatReply>,
+    heartbeats: Vec<v1::Heartbeat>,
+    heartbeat_replies: Vec<v1::HeartbeatReply>,
     group_members: Vec<v1::GroupMembers>,
     gossip: VecDeque<v1::Gossip>,
     forwards: VecDeque<v1::Forward>,
@@ -193,14 +193,14 @@ impl PeerQueue {
     pub(super) fn push_pulse(
         &self,
         life: BootEpoch,
-        beats: Vec<v1::Beat>,
-        replies: Vec<v1::BeatReply>,
+        heartbeats: Vec<v1::Heartbeat>,
+        replies: Vec<v1::HeartbeatReply>,
     ) -> Pushed {
-        let size = (beats.len() + replies.len()) * ITEM_BYTES;
+        let size = (heartbeats.len() + replies.len()) * ITEM_BYTES;
         self.push_with(size, |state| {
             state.life = life.0;
-            append(&mut state.beats, beats);
-            append(&mut state.beat_replies, replies);
+            append(&mut state.heartbeats, heartbeats);
+            append(&mut state.heartbeat_replies, replies);
         })
     }
 
@@ -375,8 +375,8 @@ impl State {
     }
 
     fn items(&self) -> usize {
-        let beats = self.beats.len() + self.beat_replies.len();
-        self.messages.len() + beats + self.group_members.len() + self.gossip.len() + self.forwards.len()
+        let heartbeats = self.heartbeats.len() + self.heartbeat_replies.len();
+        self.messages.len() + heartbeats + self.group_members.len() + self.gossip.len() + self.forwards.len()
     }
 
     fn room(&self, size: usize) -> Pushed {
@@ -402,8 +402,8 @@ impl State {
         self.life = 0;
         self.pong = 0;
         self.reports = ReportExchange::default();
-        self.beats.clear();
-        self.beat_replies.clear();
+        self.heartbeats.clear();
+        self.heartbeat_replies.clear();
         self.group_members.clear();
         self.gossip.clear();
         self.forward_replies.clear();
@@ -424,14 +424,15 @@ impl State {
             life: mem::take(&mut self.life),
             ping: if is_idle || self.reports.has_begun() { 0 } else { self.probe.next(now) },
             pong: mem::take(&mut self.pong),
-            beats: mem::take(&mut self.beats),
-            beat_replies: mem::take(&mut self.beat_replies),
+            heartbeats: mem::take(&mut self.heartbeats),
+            heartbeat_replies: mem::take(&mut self.heartbeat_replies),
             group_members: mem::take(&mut self.group_members),
             ..v1::PeerFrame::default()
         };
         let members: usize = frame.group_members.iter().map(members_bytes).sum();
-        let mut room =
-            FrameBudget { used: (frame.beats.len() + frame.beat_replies.len()) * ITEM_BYTES + members };
+        let mut room = FrameBudget {
+            used: (frame.heartbeats.len() + frame.heartbeat_replies.len()) * ITEM_BYTES + members,
+        };
         room.fill(&mut self.gossip, &mut frame.gossip, gossip_bytes);
         room.fill(&mut self.forward_replies, &mut frame.forward_replies, reply_bytes);
         room.fill(&mut self.forwards, &mut frame.forwards, |forward| ITEM_BYTES + forward.command.len());
@@ -482,12 +483,12 @@ pub(super) fn message_bytes(message: &v1::RaftMessage) -> usize {
         },
         Some(Body::SnapshotChunk(chunk)) => chunk.data.len() + chunk.configuration.len(),
         Some(
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::AppendReply(_)
             | Body::SnapshotReply(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_),
         )
         | None => 0,

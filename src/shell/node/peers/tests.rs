@@ -183,8 +183,8 @@ async fn one_stream_carries_messages_both_ways() {
     let (from, frame) = b.frame().await;
     assert_eq!(from, PeerId(1));
     assert_eq!(arrived(&frame), [GroupMessage { group: GroupId(1), message: message(1) }]);
-    let beat = v1::Beat { group: 1, ..v1::Beat::default() };
-    b.peers.send_pulse(PeerId(1), BootEpoch(3), vec![beat], Vec::new());
+    let heartbeat = v1::Heartbeat { group: 1, ..v1::Heartbeat::default() };
+    b.peers.send_pulse(PeerId(1), BootEpoch(3), vec![heartbeat], Vec::new());
     let (from, frame) = a.frame().await;
     let pulse = frame.pulse.expect("a sign of life");
     assert_eq!((from, pulse.boot, pulse.messages.len()), (PeerId(2), BootEpoch(3), 1));

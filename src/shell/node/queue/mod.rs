@@ -29,7 +29,7 @@ use kotoba_base::{
 };
 use kotoba_db_cluster_proto::v1::{self, ClientRequest, ClientResponse};
 use kotoba_graph::{Cid, GraphOperation, RoutingKey, routing_key};
-use kotoba_placement::Duty;
+use kotoba_placement::MemberRole;
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
     wire::convert,
@@ -251,7 +251,7 @@ impl Queue {
     /// Who leaves takes nothing more along, and who has no room would let clients wait.
     fn check_open(&self) -> Result<(), ClusterError> {
         let (meta, shared) = (self.router.routing.meta(), &self.router.handle.shared);
-        if meta.members.get(&shared.peer).is_some_and(|member| member.duty == Duty::Leave) {
+        if meta.members.get(&shared.peer).is_some_and(|member| member.role == MemberRole::Leaving) {
             return Err(ClusterError::Unavailable("this node is leaving the cluster".into()));
         }
         if shared.disk_full.load(Relaxed) {

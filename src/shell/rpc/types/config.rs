@@ -206,7 +206,7 @@ impl Tuning {
     }
 }
 
-/// Elections and replication. All nodes of a cluster should have the same figures, but for `hesitation`.
+/// Elections and replication. All nodes of a cluster should have the same figures, but for `election_delay`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTuning {
     /// How often a leader shows its followers that it lives (100 ms).
@@ -221,7 +221,7 @@ pub struct RaftTuning {
     /// `election_timeout` at most (0). Such a node leads only where nobody else can, and others take over from
     /// it when the cluster has been quiet for a while: for one that is far from the clients, or slow. Configuration files call
     /// it `election_delay`.
-    pub hesitation: Duration,
+    pub election_delay: Duration,
     /// Payload bytes of applied entries that are kept for followers that lag, per group (4 MiB).
     /// One that lags further receives a snapshot.
     pub keep_bytes: u64,
@@ -239,7 +239,7 @@ impl Default for RaftTuning {
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: Duration::from_millis(500),
             hibernation: Duration::from_secs(10),
-            hesitation: Duration::ZERO,
+            election_delay: Duration::ZERO,
             keep_bytes: 4 << 20,
             lease_promise: Duration::from_millis(250),
             clock_drift_ppm: 100_000,
@@ -262,12 +262,12 @@ impl RaftTuning {
             let text = format!("{:?} is more than {HIBERNATION_MAX:?}", self.hibernation);
             return Err(problem("raft.hibernation", text));
         }
-        if self.hesitation > self.election_timeout {
+        if self.election_delay > self.election_timeout {
             let text = format!(
                 "{:?} is more than the election timeout of {:?}",
-                self.hesitation, self.election_timeout
+                self.election_delay, self.election_timeout
             );
-            return Err(problem("raft.hesitation", text));
+            return Err(problem("raft.election_delay", text));
         }
         if self.lease_promise > PROMISE_MAX {
             let text = format!("{:?} is more than {PROMISE_MAX:?}", self.lease_promise);

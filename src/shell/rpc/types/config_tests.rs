@@ -68,7 +68,7 @@ fn figures_that_do_not_fit_together_are_refused() {
     assert_eq!(with(|t| t.raft.heartbeat_interval = Duration::ZERO), Err("raft.heartbeat_interval"));
     assert_eq!(with(|t| t.raft.election_timeout = Duration::from_millis(299)), Err("raft.election_timeout"));
     assert_eq!(with(|t| t.raft.election_timeout = Duration::from_millis(300)), Ok(()));
-    assert_eq!(with(|t| t.raft.hesitation = Duration::from_millis(501)), Err("raft.hesitation"));
+    assert_eq!(with(|t| t.raft.election_delay = Duration::from_millis(501)), Err("raft.election_delay"));
     assert_eq!(with(|t| t.raft.lease_promise = Duration::from_secs(11)), Err("raft.lease_promise"));
     assert_eq!(with(|t| t.raft.lease_promise = Duration::ZERO), Ok(()));
     assert_eq!(with(|t| t.raft.clock_drift_ppm = 1_000_000), Err("raft.clock_drift_ppm"));

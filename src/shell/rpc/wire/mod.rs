@@ -32,6 +32,6 @@ pub mod statements;
 )]
 pub use consensus::{
     EntryKind, GroupMembers, InboundFrame, InboundPayload, MESSAGE_BYTES_MAX, WireEntry, append_to_wire,
-    beats_to_wire, chunk_to_wire, frame_from_wire, members_from_wire, members_to_wire, message_from_wire,
-    message_to_wire, read_mode_from_wire, read_mode_to_wire,
+    chunk_to_wire, frame_from_wire, heartbeats_to_wire, members_from_wire, members_to_wire,
+    message_from_wire, message_to_wire, read_mode_from_wire, read_mode_to_wire,
 };

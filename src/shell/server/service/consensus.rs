@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kotoba_base::limits::{APPEND_BYTES_MAX, APPEND_ENTRIES_MAX};
 use kotoba_consensus::raft::{
-    Append, AppendOutcome, Ballot, Body, CampaignReason, Configuration, ConfigurationEntry, EntryRange,
-    GroupId, Index, Message, Position, ReplicaId, RoleKind, Round, Term, TermRuns, VoteAsk,
+    Append, AppendOutcome, Body, CampaignReason, Configuration, ConfigurationEntry, EntryRange, GroupId,
+    Index, Message, Position, ReplicaId, RequestVote, RoleKind, Round, Term, TermRuns, VoteKind,
 };
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::{Command as GraphCommand, Execute, RequestId};
@@ -45,12 +45,12 @@ impl Services {
             self.ends(request.group, &request.candidate_id, (request.from, request.to), &request.cluster_id)?;
         let campaign = Term(request.term);
         let (ballot, term) = if request.pre_vote {
-            (Ballot::Pre, Term(request.term.saturating_sub(1)))
+            (VoteKind::PreVote, Term(request.term.saturating_sub(1)))
         } else {
-            (Ballot::Real, campaign)
+            (VoteKind::Vote, campaign)
         };
         let last = Position::new(Index(request.last_log_index), Term(request.last_log_term));
-        let body = Body::VoteAsk(VoteAsk {
+        let body = Body::RequestVote(RequestVote {
             ballot,
             campaign_term: campaign,
             last,
@@ -58,7 +58,7 @@ impl Services {
         });
         let answer = self.consult(ends, term, body, Vec::new()).await?;
         Ok(match answer {
-            Some(Message { term, body: Body::VoteReply(reply), .. }) => {
+            Some(Message { term, body: Body::RequestVoteReply(reply), .. }) => {
                 v1::VoteResponse { term: term.0, vote_granted: reply.granted }
             }
             // A replica that hears its leader does not answer candidates.

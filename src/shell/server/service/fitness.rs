@@ -1,7 +1,7 @@
 //! Which nodes clients should use.
 
 use kotoba_consensus::raft::PeerId;
-use kotoba_placement::{Duty, PeerIdExt as _};
+use kotoba_placement::{MemberRole, PeerIdExt as _};
 use kotoba_rpc::wire::errors::UNFIT_KEY;
 use tonic::{Response, metadata::MetadataValue};
 
@@ -28,7 +28,8 @@ impl Serving {
             true => !self.transactions.drain.is_refusing(),
             false => self.router.peers.is_connected(peer),
         };
-        let is_staying = handle.meta().members.get(&peer).is_some_and(|member| member.duty != Duty::Leave);
+        let is_staying =
+            handle.meta().members.get(&peer).is_some_and(|member| member.role != MemberRole::Leaving);
         is_serving && is_staying && handle.shared.health.borrow().is_fit(peer)
     }
 }

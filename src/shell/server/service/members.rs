@@ -18,8 +18,8 @@ use kotoba_node::{
     routing::Route,
 };
 use kotoba_placement::{
-    Duty, GroupDescriptor, GroupIdExt as _, Member, MetaCommand, MetaOutcome, MetaState, NodeId, Outstanding,
-    PartitionId, PeerIdExt as _, Plan, ReplicaPlace,
+    GroupDescriptor, GroupIdExt as _, Member, MemberRole, MetaCommand, MetaOutcome, MetaState, NodeId,
+    Outstanding, PartitionId, PeerIdExt as _, Plan, ReplicaPlace,
     database::LayoutId,
     gossip::{Health, MemberLiveness},
 };
@@ -97,7 +97,7 @@ impl Services {
         if is_member && !may_need_approval {
             return Ok(joined(router));
         }
-        let duty = duty_from_wire(request.duty)?;
+        let role = role_from_wire(request.role)?;
         let address = address_of(node);
         if address.is_empty() {
             let what = format!("node {node_id} is no member, and does not say where it will be");
@@ -112,7 +112,7 @@ impl Services {
         }
         let _turn = self.0.settling.lock().await;
         let what = format!("node {node_id} cannot be announced at {address}");
-        self.command(MetaCommand::AnnounceNode { node_id, address, duty }, &what).await?;
+        self.command(MetaCommand::AnnounceNode { node_id, address, role }, &what).await?;
         Ok(joined(router))
     }
 
@@ -126,7 +126,7 @@ impl Services {
                 |mut client: ClusterClient, request| async move { client.leave_cluster(request).await };
             return self.pass_on(peer, request, leave).await;
         }
-        self.assign(&NodeId(request.node_id), Duty::Leave, request.copies_min).await?;
+        self.assign(&NodeId(request.node_id), MemberRole::Leaving, request.copies_min).await?;
         Ok(v1::LeaveResponse {})
     }
 
@@ -135,13 +135,13 @@ impl Services {
         request: v1::AssignDutyRequest,
         hop: Hop,
     ) -> Result<v1::AssignDutyResponse, ClusterError> {
-        let duty = duty_from_wire(request.duty)?;
+        let role = role_from_wire(request.role)?;
         if let Some(peer) = self.meta_leader(hop)? {
             let assign =
                 |mut client: ClusterClient, request| async move { client.assign_duty(request).await };
             return self.pass_on(peer, request, assign).await;
         }
-        self.assign(&NodeId(request.node_id), duty, request.copies_min).await?;
+        self.assign(&NodeId(request.node_id), role, request.copies_min).await?;
         Ok(v1::AssignDutyResponse {})
     }
 
@@ -265,27 +265,27 @@ impl Services {
         told.nodes.into_iter().next()
     }
 
-    async fn assign(&self, node: &NodeId, duty: Duty, copies_min: u32) -> Result<(), ClusterError> {
+    async fn assign(&self, node: &NodeId, role: MemberRole, copies_min: u32) -> Result<(), ClusterError> {
         let _turn = self.0.settling.lock().await;
         let meta = self.latest_meta().await?;
         let absent = self.serving()?.router.handle.shared.absent();
         let what = match meta.voting().find(|(peer, other)| absent.contains(peer) && other.node != *node) {
-            Some((_, other)) => format!("node {node} cannot {duty} (node {} is absent)", other.node),
-            None => format!("node {node} cannot {duty}"),
+            Some((_, other)) => format!("node {node} cannot {role} (node {} is absent)", other.node),
+            None => format!("node {node} cannot {role}"),
         };
         let copies_min = if copies_min == 0 { u32::MAX } else { copies_min };
-        let command = MetaCommand::AssignDuty { node_id: node.clone(), duty, copies_min };
-        if duty != Duty::Vote
+        let command = MetaCommand::AssignRole { node_id: node.clone(), role, copies_min };
+        if role != MemberRole::Voter
             && let Some(peer) = meta.active_peer(node)
         {
-            if duty == Duty::Learn && peer.is_tie_breaker() {
+            if role == MemberRole::Learner && peer.is_tie_breaker() {
                 return Err(ClusterError::new(
                     ErrorCode::MembersRefused,
                     format!("{what}: a tie-breaker holds no data"),
                 ));
             }
             self.check_majorities(&meta, peer, &command, &what)?;
-            if duty == Duty::Leave {
+            if role == MemberRole::Leaving {
                 self.check_queue(peer, &what).await?;
             }
         }
@@ -486,7 +486,7 @@ fn list_of(
         v1::Member {
             id: member.node.0.clone(),
             address: member.address.clone(),
-            duty: duty_to_wire(member.duty).into(),
+            role: role_to_wire(member.role).into(),
             state: if answering.contains(&peer) { "up" } else { "unreachable" }.into(),
             health: sightings.get(&peer).map_or(Health::Alive, |seen| seen.health).name().into(),
             votes: held(|group| &group.replicas),
@@ -500,7 +500,7 @@ fn list_of(
     members.extend(meta.announced.iter().map(|(node, announcement)| v1::Member {
         id: node.0.clone(),
         address: announcement.address.clone(),
-        duty: duty_to_wire(announcement.duty).into(),
+        role: role_to_wire(announcement.role).into(),
         state: "announced".into(),
         ..v1::Member::default()
     }));
@@ -517,20 +517,20 @@ pub(super) fn address_of(node: &v1::NodeId) -> String {
     if node.port == 0 { node.address.clone() } else { format!("{}:{}", node.address, node.port) }
 }
 
-fn duty_from_wire(duty: i32) -> Result<Duty, ClusterError> {
-    Ok(match convert::known(duty, "duty")? {
-        v1::Duty::Vote => Duty::Vote,
-        v1::Duty::Learn => Duty::Learn,
-        v1::Duty::Rest => Duty::Rest,
-        v1::Duty::Leave => Duty::Leave,
+fn role_from_wire(role: i32) -> Result<MemberRole, ClusterError> {
+    Ok(match convert::known(role, "role")? {
+        v1::MemberRole::Voter => MemberRole::Voter,
+        v1::MemberRole::Learner => MemberRole::Learner,
+        v1::MemberRole::Drained => MemberRole::Drained,
+        v1::MemberRole::Leaving => MemberRole::Leaving,
     })
 }
 
-const fn duty_to_wire(duty: Duty) -> v1::Duty {
-    match duty {
-        Duty::Vote => v1::Duty::Vote,
-        Duty::Learn => v1::Duty::Learn,
-        Duty::Rest => v1::Duty::Rest,
-        Duty::Leave => v1::Duty::Leave,
+const fn role_to_wire(role: MemberRole) -> v1::MemberRole {
+    match role {
+        MemberRole::Voter => v1::MemberRole::Voter,
+        MemberRole::Learner => v1::MemberRole::Learner,
+        MemberRole::Drained => v1::MemberRole::Drained,
+        MemberRole::Leaving => v1::MemberRole::Leaving,
     }
 }

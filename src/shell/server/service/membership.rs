@@ -365,7 +365,7 @@ impl Joiner {
             cluster,
             zone: request.zone.clone(),
             level: FeatureLevel::common(request.feature_level),
-            is_tie_breaker: request.duty() == TIE_BREAKER,
+            is_tie_breaker: request.role() == TIE_BREAKER,
             is_authorized: request.is_authorized,
         })
     }

@@ -12,8 +12,8 @@ pub fn position() -> impl Strategy<Value = Position> {
     (number(), number()).prop_map(|(index, term)| Position::new(Index(index), Term(term)))
 }
 
-fn ballot() -> impl Strategy<Value = Ballot> {
-    prop_oneof![Just(Ballot::Pre), Just(Ballot::Real)]
+fn ballot() -> impl Strategy<Value = VoteKind> {
+    prop_oneof![Just(VoteKind::PreVote), Just(VoteKind::Vote)]
 }
 
 fn reason() -> impl Strategy<Value = CampaignReason> {
@@ -23,11 +23,11 @@ fn reason() -> impl Strategy<Value = CampaignReason> {
 pub fn body_without_payload() -> impl Strategy<Value = Body> {
     prop_oneof![
         (ballot(), number(), position(), reason()).prop_map(|(ballot, term, last, reason)| {
-            Body::VoteAsk(VoteAsk { ballot, campaign_term: Term(term), last, reason })
+            Body::RequestVote(RequestVote { ballot, campaign_term: Term(term), last, reason })
         }),
         position().prop_map(|last| Body::TimeoutNow(TimeoutNow { last })),
         (ballot(), number(), any::<bool>()).prop_map(|(ballot, term, granted)| {
-            Body::VoteReply(VoteReply { ballot, campaign_term: Term(term), granted })
+            Body::RequestVoteReply(RequestVoteReply { ballot, campaign_term: Term(term), granted })
         }),
         (number(), number()).prop_map(|(index, round)| {
             let outcome = AppendOutcome::Accepted(Index(index));
@@ -41,9 +41,9 @@ pub fn body_without_payload() -> impl Strategy<Value = Body> {
             Body::SnapshotReply(SnapshotReply { position, next_offset })
         }),
         (any::<u64>(), any::<u64>(), any::<bool>()).prop_map(|(boot, number, leased)| {
-            let question = Question { boot: BootEpoch(boot), number };
+            let question = ReadIndexId { boot: BootEpoch(boot), number };
             let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
-            Body::ReadAsk(ReadAsk { question, mode })
+            Body::ReadIndex(ReadIndex { question, mode })
         }),
         (number(), 0..9_u64, any::<u64>(), 0..3_u8).prop_map(|(at, bytes, to, kind)| {
             let position = Position::new(Index(at), Term(1));
@@ -58,8 +58,8 @@ pub fn body_without_payload() -> impl Strategy<Value = Body> {
             }))
         }),
         (any::<u64>(), any::<u64>(), number()).prop_map(|(boot, number, index)| {
-            let question = Question { boot: BootEpoch(boot), number };
-            Body::ReadReply(ReadReply { question, index: (index > 0).then_some(Index(index)) })
+            let question = ReadIndexId { boot: BootEpoch(boot), number };
+            Body::ReadIndexReply(ReadIndexReply { question, index: (index > 0).then_some(Index(index)) })
         }),
     ]
 }

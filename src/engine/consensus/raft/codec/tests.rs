@@ -5,10 +5,10 @@ use super::{
     *,
 };
 
-fn beat() -> impl Strategy<Value = Body> {
+fn heartbeat() -> impl Strategy<Value = Body> {
     (number(), number(), number(), 0..20_000_u32, any::<bool>()).prop_map(|(a, b, c, millis, ask)| {
         if ask {
-            Body::Beat(Beat {
+            Body::Heartbeat(Heartbeat {
                 commit: Index(a),
                 round: Round(b),
                 sent: Index(c),
@@ -17,7 +17,7 @@ fn beat() -> impl Strategy<Value = Body> {
             })
         } else {
             let verified = (b > 0).then_some(Index(b));
-            Body::BeatReply(BeatReply { round: Round(a), verified, promised: ask })
+            Body::HeartbeatReply(HeartbeatReply { round: Round(a), verified, promised: ask })
         }
     })
 }
@@ -59,7 +59,7 @@ fn snapshot() -> impl Strategy<Value = Body> {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let body = prop_oneof![body_without_payload(), beat(), append(), snapshot()];
+    let body = prop_oneof![body_without_payload(), heartbeat(), append(), snapshot()];
     let message =
         |(from, to, body)| Message { from: ReplicaId(from), to: ReplicaId(to), term: Term(NUMBER_MAX), body };
     (any::<u64>(), any::<u64>(), body).prop_map(message)
@@ -93,8 +93,9 @@ fn the_format_is_the_one_that_was_published() {
     let (from, to, term) = (ReplicaId(1), ReplicaId(300), Term(7));
     let of = |body| hex(&Message { from, to, term, body });
     let last = Position::new(Index(5), Term(6));
-    let ask = VoteAsk { ballot: Ballot::Real, campaign_term: term, last, reason: CampaignReason::LeaderLost };
-    assert_eq!(of(Body::VoteAsk(ask)), "0101ac0207000107050600");
+    let ask =
+        RequestVote { ballot: VoteKind::Vote, campaign_term: term, last, reason: CampaignReason::LeaderLost };
+    assert_eq!(of(Body::RequestVote(ask)), "0101ac0207000107050600");
     let append = Append {
         prev: last,
         entries: EntryRange { first: Index(6), bytes: 9, runs: TermRuns::one(Position::new(Index(8), term)) },

@@ -136,17 +136,17 @@ pub(crate) fn loses(body: &Body, failure_rate: f32) -> bool {
     let replicates = match body {
         Body::Append(append) => !append.entries.is_empty(),
         Body::SnapshotChunk(_) => true,
-        Body::VoteAsk(_)
-        | Body::VoteReply(_)
+        Body::RequestVote(_)
+        | Body::RequestVoteReply(_)
         | Body::AppendReply(_)
-        | Body::Beat(_)
-        | Body::BeatReply(_)
+        | Body::Heartbeat(_)
+        | Body::HeartbeatReply(_)
         | Body::SnapshotReply(_)
         | Body::LogStart(_)
         | Body::Delegate(_)
         | Body::TimeoutNow(_)
-        | Body::ReadAsk(_)
-        | Body::ReadReply(_) => false,
+        | Body::ReadIndex(_)
+        | Body::ReadIndexReply(_) => false,
     };
     replicates && watcher().fails_replication(failure_rate)
 }

@@ -48,12 +48,13 @@ fn everything_that_waits_leaves_in_one_frame() {
     let connection = established(&queue);
     assert!(poll(&queue, connection).is_pending());
     assert_eq!(queue.push(message(10)), Pushed::Queued);
-    assert_eq!(queue.push_pulse(BootEpoch(2), vec![v1::Beat::default(); 2], Vec::new()), Pushed::Queued);
-    let pushed = queue.push_pulse(BootEpoch(2), vec![v1::Beat::default()], vec![v1::BeatReply::default()]);
+    assert_eq!(queue.push_pulse(BootEpoch(2), vec![v1::Heartbeat::default(); 2], Vec::new()), Pushed::Queued);
+    let pushed =
+        queue.push_pulse(BootEpoch(2), vec![v1::Heartbeat::default()], vec![v1::HeartbeatReply::default()]);
     assert_eq!(pushed, Pushed::Queued);
     assert_eq!(queue.push(message(20)), Pushed::Queued);
     let frame = frame(&queue, connection);
-    assert_eq!((frame.messages.len(), frame.beats.len(), frame.beat_replies.len()), (2, 3, 1));
+    assert_eq!((frame.messages.len(), frame.heartbeats.len(), frame.heartbeat_replies.len()), (2, 3, 1));
     assert_eq!(frame.life, 2);
     assert!(poll(&queue, connection).is_pending());
     assert_eq!(queue.lock().bytes, 0);

@@ -16,11 +16,11 @@ use kotoba_base::limits::{
 use kotoba_consensus::{
     multiraft::{GroupMessage, Pulse},
     raft::{
-        Append, AppendOutcome, AppendReply, Ballot, Beat, BeatReply, Body, BootEpoch, BuiltSnapshot,
-        CampaignReason, Configuration, ConfigurationEntry, ConfigurationError, Delegate, EntryRange, GroupId,
-        Index, Message, Position, Promise, Question, ReadAsk, ReadMode, ReadReply, ReplicaId, Round,
-        SnapshotChunk, SnapshotDescriptor, SnapshotId, SnapshotMeta, SnapshotReply, Term, TermRuns,
-        TimeoutNow, VoteAsk, VoteReply,
+        Append, AppendOutcome, AppendReply, Body, BootEpoch, BuiltSnapshot, CampaignReason, Configuration,
+        ConfigurationEntry, ConfigurationError, Delegate, EntryRange, GroupId, Heartbeat, HeartbeatReply,
+        Index, Message, Position, Promise, ReadIndex, ReadIndexId, ReadIndexReply, ReadMode, ReplicaId,
+        RequestVote, RequestVoteReply, Round, SnapshotChunk, SnapshotDescriptor, SnapshotId, SnapshotMeta,
+        SnapshotReply, Term, TermRuns, TimeoutNow, VoteKind,
     },
 };
 use kotoba_db_cluster_proto::v1;
@@ -129,19 +129,19 @@ pub enum WireError {
 // ------------------------------------------------------------------ outward
 
 /// A message without payload; `None` for one that has its own way: an append
-/// ([`append_to_wire`]), a snapshot chunk ([`chunk_to_wire`]), heartbeats ([`beats_to_wire`]).
+/// ([`append_to_wire`]), a snapshot chunk ([`chunk_to_wire`]), heartbeats ([`heartbeats_to_wire`]).
 pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMessage> {
     use v1::raft_message::Body as Out;
     let body = match &message.body {
-        Body::VoteAsk(ask) => Out::VoteAsk(v1::VoteAsk {
-            pre: ask.ballot == Ballot::Pre,
+        Body::RequestVote(ask) => Out::RequestVote(v1::RequestVote {
+            pre: ask.ballot == VoteKind::PreVote,
             campaign_term: ask.campaign_term.0,
             last: Some(position_to_wire(ask.last)),
             transfer: ask.reason == CampaignReason::Transfer,
         }),
         Body::TimeoutNow(ask) => Out::TimeoutNow(v1::TimeoutNow { last: Some(position_to_wire(ask.last)) }),
-        Body::VoteReply(reply) => Out::VoteReply(v1::VoteReply {
-            pre: reply.ballot == Ballot::Pre,
+        Body::RequestVoteReply(reply) => Out::RequestVoteReply(v1::RequestVoteReply {
+            pre: reply.ballot == VoteKind::PreVote,
             campaign_term: reply.campaign_term.0,
             granted: reply.granted,
         }),
@@ -151,12 +151,12 @@ pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMess
             position: Some(position_to_wire(reply.position)),
             next_offset: reply.next_offset,
         }),
-        Body::ReadAsk(ReadAsk { question, mode }) => Out::ReadAsk(v1::ReadAsk {
+        Body::ReadIndex(ReadIndex { question, mode }) => Out::ReadIndex(v1::ReadIndex {
             boot: question.boot.0,
             number: question.number,
             mode: read_mode_to_wire(*mode).into(),
         }),
-        Body::ReadReply(ReadReply { question, index }) => Out::ReadReply(v1::ReadReply {
+        Body::ReadIndexReply(ReadIndexReply { question, index }) => Out::ReadIndexReply(v1::ReadIndexReply {
             boot: question.boot.0,
             number: question.number,
             index: index.map_or(0, |index| index.0),
@@ -166,7 +166,9 @@ pub fn message_to_wire(group: GroupId, message: &Message) -> Option<v1::RaftMess
             position: Some(position_to_wire(start.position)),
             configuration: start.configuration.encode().into(),
         }),
-        Body::Append(_) | Body::SnapshotChunk(_) | Body::Beat(_) | Body::BeatReply(_) => return None,
+        Body::Append(_) | Body::SnapshotChunk(_) | Body::Heartbeat(_) | Body::HeartbeatReply(_) => {
+            return None;
+        }
     };
     Some(envelope(group, message, body))
 }
@@ -254,22 +256,22 @@ fn delegate_to_wire(delegate: &Delegate) -> v1::Delegate {
 }
 
 /// Heartbeats and answers, as `multiraft` batched them. Other messages are left out.
-pub fn beats_to_wire(messages: &[GroupMessage]) -> (Vec<v1::Beat>, Vec<v1::BeatReply>) {
-    let (mut beats, mut replies) = (Vec::new(), Vec::new());
+pub fn heartbeats_to_wire(messages: &[GroupMessage]) -> (Vec<v1::Heartbeat>, Vec<v1::HeartbeatReply>) {
+    let (mut heartbeats, mut replies) = (Vec::new(), Vec::new());
     for GroupMessage { group, message } in messages {
         match &message.body {
-            Body::Beat(beat) => beats.push(v1::Beat {
+            Body::Heartbeat(heartbeat) => heartbeats.push(v1::Heartbeat {
                 group: group.0,
                 from: message.from.0,
                 to: message.to.0,
                 term: message.term.0,
-                commit: beat.commit.0,
-                round: beat.round.0,
-                sent: beat.sent.0,
-                silence_millis: u64::try_from(beat.silence.as_millis()).unwrap_or(u64::MAX),
-                promise_millis: beat.promise.map_or(0, Promise::millis),
+                commit: heartbeat.commit.0,
+                round: heartbeat.round.0,
+                sent: heartbeat.sent.0,
+                silence_millis: u64::try_from(heartbeat.silence.as_millis()).unwrap_or(u64::MAX),
+                promise_millis: heartbeat.promise.map_or(0, Promise::millis),
             }),
-            Body::BeatReply(reply) => replies.push(v1::BeatReply {
+            Body::HeartbeatReply(reply) => replies.push(v1::HeartbeatReply {
                 group: group.0,
                 from: message.from.0,
                 to: message.to.0,
@@ -278,20 +280,20 @@ pub fn beats_to_wire(messages: &[GroupMessage]) -> (Vec<v1::Beat>, Vec<v1::BeatR
                 verified: reply.verified.map_or(0, |index| index.0),
                 promised: reply.promised,
             }),
-            Body::VoteAsk(_)
-            | Body::VoteReply(_)
+            Body::RequestVote(_)
+            | Body::RequestVoteReply(_)
             | Body::Append(_)
             | Body::AppendReply(_)
             | Body::SnapshotChunk(_)
             | Body::LogStart(_)
             | Body::SnapshotReply(_)
             | Body::Delegate(_)
-            | Body::ReadAsk(_)
-            | Body::ReadReply(_)
+            | Body::ReadIndex(_)
+            | Body::ReadIndexReply(_)
             | Body::TimeoutNow(_) => {}
         }
     }
-    (beats, replies)
+    (heartbeats, replies)
 }
 
 /// Members of groups, for the node that leads the meta group.
@@ -359,8 +361,8 @@ fn kind_to_wire(kind: EntryKind) -> v1::EntryKind {
 pub fn frame_from_wire(
     life: u64,
     messages: Vec<v1::RaftMessage>,
-    beats: &[v1::Beat],
-    replies: &[v1::BeatReply],
+    heartbeats: &[v1::Heartbeat],
+    replies: &[v1::HeartbeatReply],
 ) -> (InboundFrame, Vec<WireError>) {
     let mut frame = InboundFrame { messages: Vec::with_capacity(messages.len()), pulse: None };
     let mut errors = Vec::new();
@@ -371,10 +373,12 @@ pub fn frame_from_wire(
         }
     }
     let mut pulse =
-        Pulse { boot: BootEpoch(life), messages: Vec::with_capacity(beats.len() + replies.len()) };
-    for beat in beats.iter().map(beat_from_wire).chain(replies.iter().map(beat_reply_from_wire)) {
-        match beat {
-            Ok(beat) => pulse.messages.push(beat),
+        Pulse { boot: BootEpoch(life), messages: Vec::with_capacity(heartbeats.len() + replies.len()) };
+    for heartbeat in
+        heartbeats.iter().map(heartbeat_from_wire).chain(replies.iter().map(heartbeat_reply_from_wire))
+    {
+        match heartbeat {
+            Ok(heartbeat) => pulse.messages.push(heartbeat),
             Err(error) => errors.push(error),
         }
     }
@@ -403,8 +407,8 @@ pub fn message_from_wire(message: v1::RaftMessage) -> Result<InboundMessage, Wir
     use v1::raft_message::Body as In;
     let term = term(message.term)?;
     let (body, payload) = match message.body.ok_or(WireError::Missing("body"))? {
-        In::VoteAsk(ask) => (vote_ask_from_wire(&ask)?, InboundPayload::None),
-        In::VoteReply(reply) => (vote_reply_from_wire(&reply)?, InboundPayload::None),
+        In::RequestVote(ask) => (request_vote_from_wire(&ask)?, InboundPayload::None),
+        In::RequestVoteReply(reply) => (request_vote_reply_from_wire(&reply)?, InboundPayload::None),
         In::Append(append) => append_from_wire(term, append)?,
         In::AppendReply(reply) => (append_reply_from_wire(reply)?, InboundPayload::None),
         In::SnapshotChunk(chunk) => chunk_from_wire(chunk)?,
@@ -422,27 +426,27 @@ pub fn message_from_wire(message: v1::RaftMessage) -> Result<InboundMessage, Wir
             let last = required(ask.last, "last entry")?;
             (Body::TimeoutNow(TimeoutNow { last }), InboundPayload::None)
         }
-        In::ReadAsk(ask) => (read_ask_from_wire(ask), InboundPayload::None),
-        In::ReadReply(reply) => (read_reply_from_wire(reply)?, InboundPayload::None),
+        In::ReadIndex(ask) => (read_index_from_wire(ask), InboundPayload::None),
+        In::ReadIndexReply(reply) => (read_index_reply_from_wire(reply)?, InboundPayload::None),
     };
     let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
     let message = GroupMessage { group: GroupId(message.group), message: Message { from, to, term, body } };
     Ok(InboundMessage { message, payload })
 }
 
-fn vote_ask_from_wire(ask: &v1::VoteAsk) -> Result<Body, WireError> {
+fn request_vote_from_wire(ask: &v1::RequestVote) -> Result<Body, WireError> {
     let last = required(ask.last, "last entry")?;
-    Ok(Body::VoteAsk(VoteAsk {
-        ballot: if ask.pre { Ballot::Pre } else { Ballot::Real },
+    Ok(Body::RequestVote(RequestVote {
+        ballot: if ask.pre { VoteKind::PreVote } else { VoteKind::Vote },
         campaign_term: term(ask.campaign_term)?,
         last,
         reason: if ask.transfer { CampaignReason::Transfer } else { CampaignReason::LeaderLost },
     }))
 }
 
-fn vote_reply_from_wire(reply: &v1::VoteReply) -> Result<Body, WireError> {
-    Ok(Body::VoteReply(VoteReply {
-        ballot: if reply.pre { Ballot::Pre } else { Ballot::Real },
+fn request_vote_reply_from_wire(reply: &v1::RequestVoteReply) -> Result<Body, WireError> {
+    Ok(Body::RequestVoteReply(RequestVoteReply {
+        ballot: if reply.pre { VoteKind::PreVote } else { VoteKind::Vote },
         campaign_term: term(reply.campaign_term)?,
         granted: reply.granted,
     }))
@@ -465,15 +469,15 @@ fn snapshot_reply_from_wire(reply: &v1::SnapshotReply) -> Result<Body, WireError
     Ok(Body::SnapshotReply(SnapshotReply { position, next_offset: reply.next_offset }))
 }
 
-fn read_ask_from_wire(ask: v1::ReadAsk) -> Body {
-    let question = Question { boot: BootEpoch(ask.boot), number: ask.number };
-    Body::ReadAsk(ReadAsk { question, mode: read_mode_from_wire(ask.mode) })
+fn read_index_from_wire(ask: v1::ReadIndex) -> Body {
+    let question = ReadIndexId { boot: BootEpoch(ask.boot), number: ask.number };
+    Body::ReadIndex(ReadIndex { question, mode: read_mode_from_wire(ask.mode) })
 }
 
-fn read_reply_from_wire(reply: v1::ReadReply) -> Result<Body, WireError> {
-    let question = Question { boot: BootEpoch(reply.boot), number: reply.number };
+fn read_index_reply_from_wire(reply: v1::ReadIndexReply) -> Result<Body, WireError> {
+    let question = ReadIndexId { boot: BootEpoch(reply.boot), number: reply.number };
     let index = (reply.index > 0).then_some(index(reply.index)?);
-    Ok(Body::ReadReply(ReadReply { question, index }))
+    Ok(Body::ReadIndexReply(ReadIndexReply { question, index }))
 }
 
 fn append_from_wire(term: Term, append: v1::Append) -> Result<(Body, InboundPayload), WireError> {
@@ -599,25 +603,29 @@ fn part_from_wire(chunk: &v1::SnapshotChunk, length: u64) -> Result<SnapshotChun
     Ok(SnapshotChunk { snapshot, offset: chunk.offset, length, delegated: chunk.delegated })
 }
 
-fn beat_from_wire(beat: &v1::Beat) -> Result<GroupMessage, WireError> {
-    let promise = match beat.promise_millis {
+fn heartbeat_from_wire(heartbeat: &v1::Heartbeat) -> Result<GroupMessage, WireError> {
+    let promise = match heartbeat.promise_millis {
         0 => None,
         millis => Some(Promise::from_millis(millis).ok_or(WireError::Promise)?),
     };
-    let body = Body::Beat(Beat {
-        commit: index(beat.commit)?,
-        round: round(beat.round)?,
-        sent: index(beat.sent)?,
-        silence: Duration::from_millis(beat.silence_millis),
+    let body = Body::Heartbeat(Heartbeat {
+        commit: index(heartbeat.commit)?,
+        round: round(heartbeat.round)?,
+        sent: index(heartbeat.sent)?,
+        silence: Duration::from_millis(heartbeat.silence_millis),
         promise,
     });
-    let (from, to, term) = (ReplicaId(beat.from), ReplicaId(beat.to), term(beat.term)?);
-    Ok(GroupMessage { group: GroupId(beat.group), message: Message { from, to, term, body } })
+    let (from, to, term) = (ReplicaId(heartbeat.from), ReplicaId(heartbeat.to), term(heartbeat.term)?);
+    Ok(GroupMessage { group: GroupId(heartbeat.group), message: Message { from, to, term, body } })
 }
 
-fn beat_reply_from_wire(reply: &v1::BeatReply) -> Result<GroupMessage, WireError> {
+fn heartbeat_reply_from_wire(reply: &v1::HeartbeatReply) -> Result<GroupMessage, WireError> {
     let verified = (reply.verified > 0).then_some(index(reply.verified)?);
-    let body = Body::BeatReply(BeatReply { round: round(reply.round)?, verified, promised: reply.promised });
+    let body = Body::HeartbeatReply(HeartbeatReply {
+        round: round(reply.round)?,
+        verified,
+        promised: reply.promised,
+    });
     let (from, to, term) = (ReplicaId(reply.from), ReplicaId(reply.to), term(reply.term)?);
     Ok(GroupMessage { group: GroupId(reply.group), message: Message { from, to, term, body } })
 }

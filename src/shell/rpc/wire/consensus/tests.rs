@@ -99,11 +99,11 @@ proptest! {
     }
 
     #[test]
-    fn beats_arrive_as_sent(numbers in vec((number(), number(), number(), any::<bool>()), 0..20)) {
+    fn heartbeats_arrive_as_sent(numbers in vec((number(), number(), number(), any::<bool>()), 0..20)) {
         let messages: Vec<_> = numbers
             .into_iter()
             .map(|(a, b, c, ask)| envelope_of(if ask {
-                Body::Beat(Beat {
+                Body::Heartbeat(Heartbeat {
                     commit: Index(a),
                     round: Round(b),
                     sent: Index(c),
@@ -111,15 +111,15 @@ proptest! {
                     promise: Promise::from_millis(u32::try_from(a % 20_000).expect("small")),
                 })
             } else {
-                Body::BeatReply(BeatReply {
+                Body::HeartbeatReply(HeartbeatReply {
                     round: Round(a),
                     verified: (b > 0).then_some(Index(b)),
                     promised: c % 2 == 0,
                 })
             }))
             .collect();
-        let (beats, replies) = beats_to_wire(&messages);
-        let (frame, errors) = frame_from_wire(7, Vec::new(), &beats, &replies);
+        let (heartbeats, replies) = heartbeats_to_wire(&messages);
+        let (frame, errors) = frame_from_wire(7, Vec::new(), &heartbeats, &replies);
         let mut pulse = frame.pulse.expect("the frame is a sign of life");
         prop_assert_eq!(pulse.boot, BootEpoch(7));
         prop_assert!(errors.is_empty());
@@ -243,8 +243,8 @@ fn sizes_are_bounded() {
 fn numbers_that_could_overflow_are_refused() {
     let huge = wire_append(|append| append.prev = Some(v1::Position { index: u64::MAX, term: 2 }));
     assert_eq!(huge, Err(WireError::Number));
-    let beat = v1::Beat { sent: u64::MAX, ..v1::Beat::default() };
-    let (frame, errors) = frame_from_wire(0, Vec::new(), &[beat], &[]);
+    let heartbeat = v1::Heartbeat { sent: u64::MAX, ..v1::Heartbeat::default() };
+    let (frame, errors) = frame_from_wire(0, Vec::new(), &[heartbeat], &[]);
     assert_eq!((frame.pulse, errors), (None, vec![WireError::Number]));
 }
 

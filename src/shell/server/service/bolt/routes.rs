@@ -8,7 +8,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use kotoba_bolt::{Client, Route, RoutingTable};
 use kotoba_consensus::raft::{GroupId, PeerId};
 use kotoba_node::routing::Router;
-use kotoba_placement::{Duty, Member, PeerIdExt as _, health::Sickness};
+use kotoba_placement::{Member, MemberRole, PeerIdExt as _, health::Sickness};
 use kotoba_query::{Failure, Value};
 use kotoba_rpc::{
     error::{ClusterError, ErrorCode},
@@ -220,7 +220,7 @@ fn servers(services: &Services, serving: &Serving) -> Vec<Server> {
             is_own: peer == router.peer(),
             is_fit: serving.is_fit_for_clients(peer),
             is_connected: router.peers.is_connected(peer),
-            is_learner: member.duty == Duty::Learn,
+            is_learner: member.role == MemberRole::Learner,
             zone: meta.zones.get(&member.node).map(ToString::to_string),
         })
     });
