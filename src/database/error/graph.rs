@@ -5,7 +5,6 @@ use kotoba_graph::{CidError, GraphError, OperationError, ValueError, json::JsonE
 use super::{ClusterError, ErrorCode, NEXT};
 
 impl From<GraphError> for ClusterError {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: GraphError) -> Self {
         let code = match error {
             GraphError::NotFound { .. } => ErrorCode::NotFound,
@@ -23,7 +22,6 @@ impl From<GraphError> for ClusterError {
             GraphError::Constraint => ErrorCode::Constraint,
             // The node that took the operation checked it: what is in the log is ours.
             GraphError::Malformed => ErrorCode::Internal,
-            _ => kotoba_base::unknown_variant(),
         };
         // The graph has advice of its own, for those who use it alone; here the table gives it.
         let text = error.to_string();
@@ -32,7 +30,6 @@ impl From<GraphError> for ClusterError {
 }
 
 impl From<OperationError> for ClusterError {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: OperationError) -> Self {
         let code = match &error {
             OperationError::Value(value) => code_of_value(value),
@@ -44,7 +41,6 @@ impl From<OperationError> for ClusterError {
                 ErrorCode::MalformedValue
             }
             OperationError::TargetUnknown => ErrorCode::EndpointMissing,
-            _ => kotoba_base::unknown_variant(),
         };
         Self::new(code, error.to_string())
     }
@@ -63,7 +59,6 @@ impl From<CidError> for ClusterError {
 }
 
 impl From<JsonError> for ClusterError {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: JsonError) -> Self {
         let code = match &error {
             JsonError::Link(_) => ErrorCode::MalformedCid,
@@ -75,7 +70,6 @@ impl From<JsonError> for ClusterError {
             | JsonError::FloatRange(_)
             | JsonError::Reserved
             | JsonError::Base64 => ErrorCode::MalformedValue,
-            _ => kotoba_base::unknown_variant(),
         };
         Self::new(code, error.to_string())
     }

@@ -16,7 +16,6 @@ pub fn unless_full(error: &io::Error, other: ErrorCode) -> ErrorCode {
 }
 
 impl From<StoreError> for ClusterError {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: StoreError) -> Self {
         let code = match error {
             StoreError::Damaged(_) | StoreError::NoState(_) => ErrorCode::DataDirDamaged,
@@ -24,7 +23,6 @@ impl From<StoreError> for ClusterError {
             StoreError::Io { .. } => ErrorCode::DiskFailed,
             StoreError::Full { .. } => ErrorCode::DiskFull,
             StoreError::Expired { .. } => ErrorCode::Expired,
-            _ => kotoba_base::unknown_variant(),
         };
         Self::new(code, error.to_string())
     }

@@ -132,7 +132,6 @@ pub(crate) type Fingerprint = [u8; 16];
 
 /// Why bytes are no command. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CommandError {
     /// Written by a later version.
     #[error("the command has version {0}, this program knows version {VERSION}")]

@@ -288,6 +288,3 @@ impl Request {
 fn target_generation(edge: &Found) -> u64 {
     edge.edge.as_ref().map_or(0, |ends| ends.target_generation)
 }
-
-/// The name in release 4e3137c6.
-pub use self::ProjectionRefresher as Feed;

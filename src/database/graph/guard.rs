@@ -240,8 +240,3 @@ impl Applying<'_> {
         Ok(outcome)
     }
 }
-
-/// The name in release 4e3137c6.
-pub use self::CommitHeader as Terms;
-/// The name in release 4e3137c6.
-pub use self::ConstraintSet as Guard;

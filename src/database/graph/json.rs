@@ -26,7 +26,6 @@ use crate::{CidError, Properties, Value, ValueError};
 
 /// Why JSON is no value. Nothing was changed; repeating it will not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum JsonError {
     /// Not JSON at all.
     #[error("not JSON: {0}")]

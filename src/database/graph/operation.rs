@@ -79,7 +79,6 @@ pub struct OperationDetails {
 
 /// Why an operation cannot enter the log. Nothing was changed; repeating it will not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OperationError {
     /// A property has no canonical form.
     #[error(transparent)]

@@ -17,7 +17,6 @@ pub struct Receipt {
 
 /// What an operation did to its entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-#[non_exhaustive]
 pub enum Change {
     /// It was not there, or deleted, and lives now.
     Created,
@@ -48,7 +47,6 @@ impl Change {
 /// Why an operation was refused when it was applied. It changed no entity. All but the session's own
 /// refusals are remembered as the request's outcome, so that a repeat gets the same answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum GraphError {
     /// No entity has this identity in the partition.
     #[error(

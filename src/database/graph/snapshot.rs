@@ -57,7 +57,6 @@ pub struct SnapshotHeader {
 
 /// Why a snapshot was not imported.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ImportError {
     /// The stream is damaged or no snapshot. The group's state is as it was; fetch the snapshot again.
     #[error("the snapshot is damaged: {0}")]

@@ -16,7 +16,6 @@ use crate::Cid;
 
 /// One property of a node or an edge.
 #[derive(Clone, PartialEq)]
-#[non_exhaustive]
 pub enum Value {
     /// Text.
     String(String),

@@ -119,7 +119,6 @@ fn properties_of(contents: BlockContents<'_>, is_wanted: impl Fn(&str) -> bool) 
 }
 
 /// Converts a stored property to a query value, by its type tag.
-#[deny(clippy::wildcard_enum_match_arm)]
 fn value_of(value: graph::Value, kind: Option<&str>) -> Value {
     match value {
         graph::Value::Null => Value::Null,
@@ -147,7 +146,6 @@ fn value_of(value: graph::Value, kind: Option<&str>) -> Value {
             Some(kind) => temporal::from_text(kind, &text).unwrap_or_else(|| Value::String(text.into())),
             None => Value::String(text.into()),
         },
-        _ => kotoba_base::unknown_variant(),
     }
 }
 

@@ -48,7 +48,6 @@ pub struct MetaGroup {
 
 /// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LevelCommand {
     /// All members can do a level: it is the cluster's from now on.
     Raise {
@@ -102,7 +101,6 @@ pub enum LevelCommand {
 
 /// Why the level did not allow a command. The state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum LevelRefusal {
     /// The node that wants to be let in cannot do the cluster's level.
     Joiner {

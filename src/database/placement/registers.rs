@@ -10,7 +10,6 @@ const WRITERS_MAX: usize = 64;
 
 /// Names a value. New ones are added at the end: the place in this list is their number in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Register {
     /// Indexes and constraints.
     Catalogue,

@@ -9,7 +9,6 @@ use super::{
 
 /// What a statement needs in order to run. Each includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Privilege {
     /// It concerns only the account of the user who runs it.
     OwnAccount,
@@ -46,7 +45,6 @@ pub enum IfExists {
 
 /// A command that changes users. Its `Debug` form shows no operands, as they include passwords.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UserCommand<T = String> {
     /// `CREATE USER`.
     Create {

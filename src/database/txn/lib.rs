@@ -138,8 +138,5 @@ impl Record {
 /// A transaction's commit timestamp, or `None` if it aborted.
 pub type Decision = Option<Timestamp>;
 
-/// The name in release 4e3137c6.
-pub use self::WriteScope as Reach;
-
 #[cfg(test)]
 mod tests;

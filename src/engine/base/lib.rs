@@ -19,16 +19,6 @@ pub mod mutants;
 
 pub use self::insert_all::InsertAll;
 
-/// The last arm of a `match` that lists every variant of another internal crate's `#[non_exhaustive]` enum.
-///
-/// Put `#[deny(clippy::wildcard_enum_match_arm)]` on the function. Clippy then refuses a variant without an arm, as the
-/// compiler does within one crate.
-#[cold]
-#[track_caller]
-pub const fn unknown_variant() -> ! {
-    panic!("a variant has no arm")
-}
-
 /// Whether a known bug is to be made here, to see that the tests find it (see `docs/internals/testing.md`).
 #[cfg(not(kotoba_mutants))]
 #[macro_export]

@@ -43,14 +43,6 @@ pub const OPERATION_BYTES_MAX: usize = 1 << 20;
 pub const TRANSACTION_BYTES_MAX: usize = 8 << 20;
 /// Bytes of a transaction that one log entry locks or resolves. Part of the log format.
 pub const TRANSACTION_CHUNK_BYTES: usize = 512 << 10;
-/// Unused: nodes go by `ResourceLimits::statement_memory_bytes`.
-pub const STATEMENT_MEMORY_BYTES_MAX: usize = 64 << 20;
-/// Unused: nodes go by `ResourceLimits::transaction_memory_bytes`.
-pub const TRANSACTION_MEMORY_BYTES_MAX: usize = 256 << 20;
-/// Unused: nodes go by `ResourceLimits::query_memory_bytes`.
-pub const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
-/// Unused: nodes go by `ResourceLimits::projection_memory_bytes`.
-pub const REMEMBERED_BYTES_MAX: usize = 256 << 20;
 /// Values, and targets of edges, of which a node knows from memory whether a partition has them.
 pub const SIFTED_VALUES_MAX: usize = 458_752;
 /// Values of a partition of which a node knows from memory which node has them.
@@ -156,8 +148,6 @@ pub const VALUE_NESTING_MAX: usize = 100;
 pub const VALUE_ITEMS_MAX: usize = 100_000_000;
 /// Bytes of a text that `+` or `replace` makes.
 pub const EXPRESSION_BYTES_MAX: usize = 64 << 20;
-/// Unused: nodes go by `ResourceLimits::statement_memory_bytes`.
-pub const STATEMENT_ROWS_BYTES_MAX: usize = 64 << 20;
 /// Drivers' connections that have logged on to one node, or a third of the files it may open where that is less (of under 8,192: an eighth).
 pub const BOLT_CONNECTIONS_MAX: usize = 16_384;
 /// Connections that have not logged on yet, and no more than those; the oldest is closed for the next.

@@ -110,7 +110,6 @@ impl TransactionManager {
         Ok(user_info(&name, account.into_iter().flat_map(|(_, account)| &account.roles)))
     }
 
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) async fn change_of(
         &self,
         login: &Login,
@@ -146,7 +145,6 @@ impl TransactionManager {
             UserCommand::Revoke { roles: names, users } => {
                 Change::Revoke { roles: roles(names)?, names: users }
             }
-            _ => kotoba_base::unknown_variant(),
         })
     }
 

@@ -146,13 +146,11 @@ impl IndexDirectory {
 }
 
 /// Whether this program keeps contents for such an index.
-#[deny(clippy::wildcard_enum_match_arm)]
 pub const fn is_supported(kind: SearchKind) -> bool {
     match kind {
         SearchKind::Vector { .. } => true,
         SearchKind::FullText(_) => cfg!(feature = "fulltext"),
         SearchKind::Text | SearchKind::Point => false,
-        _ => kotoba_base::unknown_variant(),
     }
 }
 

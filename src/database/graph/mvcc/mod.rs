@@ -329,9 +329,6 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
     }))
 }
 
-/// The name in release 4e3137c6.
-pub use self::ValueHash as Brief;
-
 #[cfg(test)]
 mod tests {
     use super::*;

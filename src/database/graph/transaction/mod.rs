@@ -249,8 +249,3 @@ pub(super) fn attempt_part(attempt: Attempt) -> [u8; 24] {
 fn damaged<T>(parsed: Option<T>) -> Result<T, StoreError> {
     parsed.ok_or(StoreError::Damaged("a row of a transaction"))
 }
-
-/// The name in release 4e3137c6.
-pub use self::ReadScope as Concern;
-/// The name in release 4e3137c6.
-pub use self::RowKey as Place;

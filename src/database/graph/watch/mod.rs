@@ -607,6 +607,3 @@ fn read_some(
 fn shorter(one: Option<&KeyRange>, other: Option<&KeyRange>) -> Option<KeyRange> {
     one.zip(other).map(|(one, other)| if one.start > other.start { one } else { other }).cloned()
 }
-
-/// The name in release 4e3137c6.
-pub use self::CachingStore as Watched;

@@ -26,7 +26,6 @@ impl Transaction {
         }
     }
 
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn record_projected(&mut self, read: Read) {
         match read {
             Read::Nodes(filter) => self.record_seek(&filter, self.snapshot().projection().as_deref()),
@@ -39,7 +38,6 @@ impl Transaction {
                     &ReadOp::EdgesLike(kinds.iter().map(ToString::to_string).collect()),
                 );
             }
-            _ => kotoba_base::unknown_variant(),
         }
     }
 

@@ -8,7 +8,6 @@ use kotoba_consensus::raft::PeerId;
 
 /// Why a node is sick, from mild to severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Sickness {
     /// Most of its links are slow or lossy.
     SlowNetwork,
@@ -66,7 +65,6 @@ impl Sickness {
 
 /// What is wrong with the direct path between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LinkFault {
     /// It is slow or loses packets.
     Slow,

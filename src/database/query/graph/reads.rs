@@ -6,7 +6,6 @@ use crate::value::{Node, NodeId, Relationship, Value};
 
 /// Something that a statement has read from a [`Projection`](crate::Projection), whether it found anything or not.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Read {
     /// The nodes that pass a filter.
     Nodes(NodeFilter),

@@ -22,7 +22,6 @@ const STOP_WORDS: [&str; 33] = [
 
 /// How text is cut into terms. The names are Neo4j's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Analyzer {
     /// Unicode words in lower case.
     StandardNoStopWords,
@@ -47,7 +46,6 @@ pub enum Analyzer {
 
 /// A language that has a Snowball stemmer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Language {
     Danish,

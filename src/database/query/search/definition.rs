@@ -25,7 +25,6 @@ pub struct SearchIndex {
 
 /// What a [`SearchIndex`] finds by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SearchKind {
     /// Terms.
     FullText(Analyzer),

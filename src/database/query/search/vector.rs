@@ -18,7 +18,6 @@ use crate::{
 
 /// How vectors are compared. Scores lie between 0 and 1, and equal vectors get 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Similarity {
     /// (1 + cosine) / 2
     Cosine,

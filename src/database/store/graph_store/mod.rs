@@ -44,7 +44,6 @@ use kotoba_consensus::raft::GroupId;
 /// Why the store could not answer. A failed read changed nothing; after a failed commit the state on
 /// disk is unknown, and the store must be reopened before it is used again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// The disk or the engine below failed.
     #[error("the graph store failed to {action}: {cause}")]

@@ -153,14 +153,12 @@ struct Tally {
 }
 
 impl Tally {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn count(&mut self, change: Change) {
         self.diverged += u64::from(change == Change::ChangedSince);
         match change {
             Change::Created => self.created += 1,
             Change::Changed | Change::Deleted => self.updated += 1,
             Change::Unchanged | Change::ChangedSince => self.unchanged += 1,
-            _ => kotoba_base::unknown_variant(),
         }
     }
 

@@ -58,7 +58,6 @@ impl Governor {
 }
 
 /// Keeps the policy's verdict current, as long as the node runs.
-#[deny(clippy::wildcard_enum_match_arm)]
 pub(super) async fn run(service: Weak<ProjectionService>) {
     let (mut governor, mut window) = (Governor::default(), (Instant::now(), 0));
     for sample in 1_u64.. {
@@ -75,7 +74,6 @@ pub(super) async fn run(service: Weak<ProjectionService>) {
             FullCopy::Never => Some(NoProjection::Never),
             FullCopy::Auto => governor.is_suspended.then_some(NoProjection::WriteRate),
             FullCopy::Always => None,
-            _ => kotoba_base::unknown_variant(),
         };
         service.set_veto(veto);
         let database = Arc::clone(&service.router.handle.database);

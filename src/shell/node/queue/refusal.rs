@@ -69,6 +69,7 @@ pub(super) const fn is_refusal(code: ErrorCode) -> bool {
         | ErrorCode::PermissionDenied
         | ErrorCode::DatabaseNotFound
         | ErrorCode::ClusterSecret => false,
-        _ => kotoba_base::unknown_variant(),
+        // `ErrorCode` is non-exhaustive for users. The lint above asks for an arm for each new code.
+        _ => false,
     }
 }

@@ -373,7 +373,6 @@ fn local_edges(page: PageOf<EdgeRef>) -> PageOf<LocalEdge> {
     PageOf { items: page.items.into_iter().map(LocalEdge::from).collect(), resume: page.resume }
 }
 
-#[deny(clippy::wildcard_enum_match_arm)]
 fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
     move |error| {
         let code = match error {
@@ -383,7 +382,6 @@ fn failed(partition: PartitionId) -> impl FnOnce(StoreError) -> ClusterError {
             StoreError::Damaged(_) => ErrorCode::DataDirDamaged,
             StoreError::NoState(_) => ErrorCode::Unavailable,
             StoreError::Expired { .. } => ErrorCode::Expired,
-            _ => kotoba_base::unknown_variant(),
         };
         ClusterError::new(code, format!("partition {} cannot be read on this node: {error}", partition.0))
     }

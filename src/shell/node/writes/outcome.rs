@@ -97,7 +97,6 @@ fn of_forward_error(partition: PartitionId, error: &ForwardError) -> Attempt {
 }
 
 /// The state machine's refusal, for people.
-#[deny(clippy::wildcard_enum_match_arm)]
 fn of_graph(error: &GraphError, partition: PartitionId) -> ClusterError {
     let code = match error {
         GraphError::NotFound { .. } => ErrorCode::NotFound,
@@ -112,7 +111,6 @@ fn of_graph(error: &GraphError, partition: PartitionId) -> ClusterError {
         GraphError::SessionExpired => ErrorCode::SessionExpired,
         GraphError::RequestReused => ErrorCode::RequestReused,
         GraphError::Malformed => ErrorCode::MalformedValue,
-        _ => kotoba_base::unknown_variant(),
     };
     let text = error.to_string();
     let what = text.split_once("; next: ").map_or(text.as_str(), |(what, _)| what);

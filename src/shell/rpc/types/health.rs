@@ -59,7 +59,6 @@ impl HealthProblem {
 
     /// What the operator should do.
     #[must_use]
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub const fn advice(&self) -> &'static str {
         match self {
             Self::SickNode { cause, .. } => match cause {
@@ -71,7 +70,6 @@ impl HealthProblem {
                 Sickness::FullDisk => "make room on the disk",
                 Sickness::FailedDisk => "replace the disk and restart the node",
                 Sickness::Unresponsive => "start it, or check its machine and network",
-                _ => kotoba_base::unknown_variant(),
             },
             Self::BrokenLink { .. } => "check the network and firewalls between the two",
         }
@@ -106,7 +104,6 @@ impl HealthProblem {
 }
 
 impl fmt::Display for HealthProblem {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SickNode { node, cause } => write!(f, "node {node} is sick: {}", cause.description()),
@@ -114,7 +111,6 @@ impl fmt::Display for HealthProblem {
                 let state = match fault {
                     LinkFault::Down => "down",
                     LinkFault::Slow => "slow or loses packets",
-                    _ => kotoba_base::unknown_variant(),
                 };
                 write!(f, "the link between {a} and {b} is {state}, so their traffic goes through {relay}")
             }

@@ -100,7 +100,6 @@ impl TryFrom<String> for AllowedHost {
 /// to choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum FullCopy {
     /// While the graph fits, and following all writes takes little CPU time.
     #[default]

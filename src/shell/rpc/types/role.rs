@@ -35,7 +35,6 @@ impl Role {
     }
 
     /// The lowest role with a privilege. `None`: every user has it.
-    #[deny(clippy::wildcard_enum_match_arm)]
     #[doc(hidden)]
     pub const fn with(privilege: Privilege) -> Option<Self> {
         match privilege {
@@ -44,7 +43,6 @@ impl Role {
             // Libraries create their indexes and constraints when they start.
             Privilege::Write | Privilege::Schema => Some(Self::Editor),
             Privilege::Administration => Some(Self::Admin),
-            _ => kotoba_base::unknown_variant(),
         }
     }
 }

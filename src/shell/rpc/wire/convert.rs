@@ -77,7 +77,6 @@ pub fn canonical(
     GraphOperation::new(operation, details).map_err(|error| of_operation(&error))
 }
 
-#[deny(clippy::wildcard_enum_match_arm)]
 fn of_operation(error: &OperationError) -> ClusterError {
     let code = match error {
         OperationError::Value(value) => return of_value(*value),
@@ -89,7 +88,6 @@ fn of_operation(error: &OperationError) -> ClusterError {
         | OperationError::SetAndUnset(_)
         | OperationError::Detail(_)
         | OperationError::TargetUnknown => ErrorCode::MalformedValue,
-        _ => kotoba_base::unknown_variant(),
     };
     ClusterError::new(code, format!("the operation cannot be stored: {error}"))
 }
@@ -236,7 +234,6 @@ fn value_from_wire(wire: v1::Value, depth: usize) -> Result<Value, ClusterError>
 }
 
 /// A value for the wire.
-#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn value_to_wire(value: Value) -> v1::Value {
     let kind = match value {
         Value::String(text) => value::Kind::StringValue(text),
@@ -250,7 +247,6 @@ pub(crate) fn value_to_wire(value: Value) -> v1::Value {
             value::Kind::ArrayValue(v1::ArrayValue { items: items.into_iter().map(value_to_wire).collect() })
         }
         Value::Map(entries) => value::Kind::MapValue(v1::MapValue { entries: properties_to_wire(entries) }),
-        _ => kotoba_base::unknown_variant(),
     };
     v1::Value { kind: Some(kind) }
 }

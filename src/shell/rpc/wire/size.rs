@@ -36,7 +36,6 @@ fn of_properties(properties: &Properties) -> usize {
     properties.iter().map(|(name, value)| field(text(name) + field(of_value(value)))).sum()
 }
 
-#[deny(clippy::wildcard_enum_match_arm)]
 fn of_value(value: &Value) -> usize {
     match value {
         Value::String(text) => field(text.len()),
@@ -47,7 +46,6 @@ fn of_value(value: &Value) -> usize {
         Value::Link(_) => field(CID),
         Value::Array(items) => field(items.iter().map(|item| field(of_value(item))).sum()),
         Value::Map(entries) => field(of_properties(entries)),
-        _ => kotoba_base::unknown_variant(),
     }
 }
 

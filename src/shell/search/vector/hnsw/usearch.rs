@@ -34,7 +34,6 @@ impl fmt::Debug for Graph {
     }
 }
 
-#[deny(clippy::wildcard_enum_match_arm)]
 pub(in crate::vector) fn create(
     dimensions: usize,
     similarity: Similarity,
@@ -43,7 +42,6 @@ pub(in crate::vector) fn create(
     let (metric, quantization) = match similarity {
         Similarity::Cosine => (MetricKind::Cos, ScalarKind::I8),
         Similarity::Euclidean => (MetricKind::L2sq, ScalarKind::BF16),
-        _ => kotoba_base::unknown_variant(),
     };
     let options = IndexOptions {
         dimensions,
@@ -63,7 +61,6 @@ pub(in crate::vector) fn version() -> Option<String> {
 }
 
 impl Hnsw for Graph {
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn link(&self, slot: Slot, codes: &[i8], step: f64) -> io::Result<()> {
         let (index, key) = (self.index.write().unwrap_or_else(PoisonError::into_inner), slot as u64);
         if index.size() == index.capacity() {
@@ -76,12 +73,10 @@ impl Hnsw for Graph {
             Similarity::Euclidean => {
                 index.add(key, &Vec::from_iter(codes.iter().map(|code| narrow(f64::from(*code) * step))))
             }
-            _ => kotoba_base::unknown_variant(),
         };
         added.map_err(io::Error::other)
     }
 
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn search(
         &self,
         query: &[f64],
@@ -103,7 +98,6 @@ impl Hnsw for Graph {
             Similarity::Euclidean => {
                 index.filtered_search(&Vec::from_iter(query.iter().copied().map(narrow)), beam, filter)
             }
-            _ => kotoba_base::unknown_variant(),
         };
         let keys = matches.ok().map(|matches| matches.keys).filter(|keys| keys.len() >= count);
         Ok(keys.map(|keys| keys.into_iter().take(count + count / 2 + 16).map(|key| key as Slot).collect()))
