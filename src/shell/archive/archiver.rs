@@ -183,7 +183,7 @@ impl Archiver {
     /// Warns once, although each retry during an outage finds the gap again.
     fn report_gap(&self, from: &Checkpoint, cause: &ClusterError) {
         if self.state().reported_gap.replace(from.through) != Some(from.through) {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "the archive of {} has a gap from {} until its next full backup: {}",
                 from.database,
                 from.time(),

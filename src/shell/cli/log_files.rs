@@ -113,7 +113,7 @@ async fn write(path: PathBuf, buffer: Arc<LineBuffer>, mut stopping: Inbox<()>) 
             append(&path, &mut unwritten)
         });
         if let (false, Err(error)) = (std::mem::replace(&mut is_failing, written.is_err()), written) {
-            kotoba_runtime::warn!("cannot write {}, so its lines wait in memory: {error}", path.display());
+            tracing::warn!("cannot write {}, so its lines wait in memory: {error}", path.display());
         }
     }
 }

@@ -65,7 +65,7 @@ pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
 async fn run_node(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ClusterError> {
     let log = settings.log_format;
     if settings.listen.ip().is_unspecified() && settings.address == settings.listen.to_string() {
-        kotoba_runtime::warn!(
+        tracing::warn!(
             "other machines cannot connect to {}: say where they can with --advertised-address",
             settings.address
         );

@@ -61,7 +61,7 @@ impl TransactionManager {
                 unless_stopped(&manager, manager.create_first_admin(admin.clone())).await
             {
                 let Err(error) = created else { return manager.users.set_awaits_first(false) };
-                kotoba_runtime::warn!("the first admin is not created yet: {}", error.what());
+                tracing::warn!("the first admin is not created yet: {}", error.what());
                 sleep(RETRY).await;
             }
         });
@@ -237,10 +237,7 @@ impl TransactionManager {
         kotoba_runtime::spawn(async move {
             for manager in managers {
                 if let Some(Err(error)) = unless_stopped(&default, manager.drop_orphaned_graphs()).await {
-                    kotoba_runtime::warn!(
-                        "the named graphs of a removed user stay for now: {}",
-                        error.what()
-                    );
+                    tracing::warn!("the named graphs of a removed user stay for now: {}", error.what());
                 }
             }
         });

@@ -178,7 +178,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
     fn launch(self: Box<Self>, node: LaunchContext<'_>) -> Result<Replicas, ClusterError> {
         let Self { store, mut writer, recovery, held, room, map_file } = *self;
         if let Some(torn) = &recovery.torn {
-            kotoba_runtime::info!(
+            tracing::info!(
                 "cut what the last crash left unfinished: {} of the log ends at byte {}",
                 torn.segment,
                 torn.offset
@@ -203,7 +203,7 @@ impl<S: GraphStore> RecoveredNode for DiskState<S> {
         let level = held.meta.level();
         if level > node.hello.offered() {
             let what = format!("feature level {} is ignored: the cluster has {level}", node.hello.offered());
-            kotoba_runtime::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
+            tracing::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
             node.hello.offer(level);
         }
         let (commands, arriving) = mpsc::channel(COMMANDS_WAITING_MAX);

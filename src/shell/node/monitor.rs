@@ -129,11 +129,11 @@ impl Monitor {
         };
         // Nobody has to listen to events.
         for problem in before.iter().filter(|problem| !is_among(problem, &self.problems)) {
-            kotoba_runtime::info!("cleared: {problem}");
+            tracing::info!("cleared: {problem}");
             let _ = shared.events.send(ClusterEvent::ProblemCleared(problem.clone()));
         }
         for problem in self.problems.iter().filter(|problem| !before.contains(problem)) {
-            kotoba_runtime::warn!("{problem}; next: {}", problem.advice());
+            tracing::warn!("{problem}; next: {}", problem.advice());
             shared.metrics.health_alarms.inc_by(u64::from(!is_among(problem, &before)));
             let _ = shared.events.send(ClusterEvent::ProblemDetected(problem.clone()));
         }

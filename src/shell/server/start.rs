@@ -127,7 +127,7 @@ impl NodeConfig {
         for (what, said, is) in counts {
             if let Some(said) = said.filter(|said| *said != is) {
                 let what = format!("{what} {said} is ignored: the cluster began with {is}");
-                kotoba_runtime::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
+                tracing::warn!("{}", ClusterError::new(ErrorCode::Configuration, what).report());
             }
         }
     }
@@ -207,7 +207,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     #[cfg(not(madsim))]
     if fs::is_open_to_others(&config.data_dir) {
         let path = config.data_dir.display();
-        kotoba_runtime::warn!(
+        tracing::warn!(
             "every account of this machine can enter {path}, with all data and password hashes: run `chmod o= {path}`"
         );
     }
@@ -233,7 +233,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
     #[cfg(madsim)]
     let local_bolt = None;
     if config.without_passwords {
-        kotoba_runtime::warn!(
+        tracing::warn!(
             "gRPC at {address} asks nobody for a password: restart without --without-passwords soon"
         );
     }
@@ -308,7 +308,7 @@ async fn listen(config: NodeConfig, loader: Loader) -> Result<RunningNode, Clust
             let _ = bolt.await;
         }
         if let Err(error) = &result {
-            kotoba_runtime::error!("{error}");
+            tracing::error!("{error}");
         }
         result
     });
@@ -441,7 +441,7 @@ impl BringUp {
         outcome: Outcome,
         loader: Loader,
     ) -> Result<Assembled, ClusterError> {
-        kotoba_runtime::info!(cluster = %membership.cluster_id, peer = membership.peer.0, ?outcome, "in the cluster");
+        tracing::info!(cluster = %membership.cluster_id, peer = membership.peer.0, ?outcome, "in the cluster");
         let config = self.config.clone();
         let incarnation = self.identity.incarnation();
         let first = membership.first_state()?;

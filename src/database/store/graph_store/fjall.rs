@@ -150,7 +150,7 @@ impl FjallStore {
         });
         opened.map_err(|error| match is_damage(&error) {
             true => {
-                kotoba_runtime::error!(path = %directory.display(), "the graph store cannot be read: {error}");
+                tracing::error!(path = %directory.display(), "the graph store cannot be read: {error}");
                 StoreError::Damaged("in the journal or a table")
             }
             false => failed("open")(error),

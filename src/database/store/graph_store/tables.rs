@@ -28,9 +28,7 @@ impl From<tables::Error> for StoreError {
             tables::Error::Busy { action } => Self::Io { action, cause: super::NO_FILES.to_owned() },
             tables::Error::Io { action, cause } => Self::Io { action, cause },
             tables::Error::Damaged { action, cause } => {
-                kotoba_runtime::error!(
-                    "a table of the graph store is damaged; it failed to {action}: {cause}"
-                );
+                tracing::error!("a table of the graph store is damaged; it failed to {action}: {cause}");
                 Self::Damaged("in a table")
             }
         }

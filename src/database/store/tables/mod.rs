@@ -676,7 +676,7 @@ impl Store {
                 if is_known { self.rebuild_damaged().map(|()| true) } else { self.compact(&place, step) };
             let is_full = matches!(merged, Err(Error::Full { .. }));
             if !self.cannot_merge.swap(is_full, Relaxed) && is_full {
-                kotoba_runtime::warn!("no room to merge tables of the graph store; next: enlarge the disk");
+                tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
             }
             match merged {
                 Ok(false) => return,
@@ -696,7 +696,7 @@ impl Store {
                     intervals = RETRY_INTERVALS_MAX.min(2 * intervals);
                 }
                 Err(error) => {
-                    kotoba_runtime::error!("tables of the graph store cannot be merged any more: {error}");
+                    tracing::error!("tables of the graph store cannot be merged any more: {error}");
                     self.write().failed = Some(error);
                     self.tell();
                     return;

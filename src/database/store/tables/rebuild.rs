@@ -111,9 +111,7 @@ impl Store {
             let buffer = self.read();
             (buffer.named.clone(), Arc::clone(&buffer.version))
         };
-        kotoba_runtime::warn!(
-            "a table of the graph store is damaged: what can be read is written to new ones"
-        );
+        tracing::warn!("a table of the graph store is damaged: what can be read is written to new ones");
         let (mut lost, mut problem) = (BTreeSet::new(), None);
         let generation = Arc::new(write(&self.generations, old.generation.next(), &self.options, |tree| {
             let mut spaces: Vec<(Space, GroupKey)> =
@@ -158,10 +156,10 @@ impl Store {
             buffer.version = version;
         });
         match lost.len() {
-            0 => kotoba_runtime::warn!(
+            0 => tracing::warn!(
                 "nothing is lost of the graph store: the damage was in rows that nobody needed"
             ),
-            lost => kotoba_runtime::error!(
+            lost => tracing::error!(
                 "{lost} groups of the graph store are damaged, and need their state from others"
             ),
         }

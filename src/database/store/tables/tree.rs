@@ -315,7 +315,7 @@ impl Tree {
         let removed = self.settle().and_then(|()| self.leftovers.remove());
         removed
             .inspect_err(|error| {
-                kotoba_runtime::debug!("unfinished tables of the graph store stay for now: {error}");
+                tracing::debug!("unfinished tables of the graph store stay for now: {error}");
             })
             .is_ok()
     }

@@ -78,7 +78,7 @@ impl Store for Bucket {
             let version = written.map_err(|error| self.failure("s3:PutObject", &error))?.version;
             if version.is_some_and(|version| version != "null") {
                 self.versioning_warning.call_once(|| {
-                    kotoba_runtime::warn!(
+                    tracing::warn!(
                         "{} keeps versions, so expired backups and their erased data stay until a lifecycle rule deletes noncurrent versions",
                         self.url
                     );

@@ -64,7 +64,7 @@ impl Databases {
         let directory = self.default.router.handle.shared.directory();
         left.retain(|id| !directory.is_purged(*id));
         if let Some(first) = left.first() {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "the archive may lack the last changes of {} databases, {} among them, until the cluster runs again: {}",
                 left.len(),
                 directory.name(*first),
@@ -119,7 +119,7 @@ impl Databases {
                 ))
             }
             Err(error) => {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "database {id} is purged, and its last changes may not be archived: {}",
                     error.what()
                 );

@@ -146,10 +146,7 @@ impl Job {
         service.update(database, |job| job.full_backup_hold = None);
         written.inspect(|bytes| {
             let name = &database.name;
-            kotoba_runtime::info!(
-                "a full backup of {name} is archived: {bytes} bytes in {:.1?}",
-                began.elapsed()
-            );
+            tracing::info!("a full backup of {name} is archived: {bytes} bytes in {:.1?}", began.elapsed());
         })
     }
 

@@ -205,7 +205,7 @@ impl TransactionManager {
             |bytes: &[u8]| ErasureLog::decode(bytes).map(|mut log| log.record(erasure).then(|| log.encode()));
         while !self.registers.change_register(Register::Erasures, change).await? {
             if left(until).is_zero() && self.databases()?.archive.get().is_none() {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "erasures are no longer kept for the former archive, so a restore from it brings their data back"
                 );
                 return self

@@ -117,13 +117,13 @@ impl ArchiveService {
             Ok(bytes) => {
                 self.written_bytes.fetch_add(bytes, Relaxed);
                 if job.due.remove(&task).is_some_and(|attempts| attempts.error.is_some()) {
-                    kotoba_runtime::info!("{name} is {done} again");
+                    tracing::info!("{name} is {done} again");
                 }
             }
             Err(error) => {
                 self.failures.fetch_add(1, Relaxed);
                 if job.due.get_mut(&task).is_some_and(|due| due.error.replace(error.what()).is_none()) {
-                    kotoba_runtime::warn!("{name} cannot be {done} now: {}", error.what());
+                    tracing::warn!("{name} cannot be {done} now: {}", error.what());
                 }
             }
         });
@@ -139,7 +139,7 @@ impl ArchiveService {
     }
 
     pub(super) fn report_loss(&self, database: &DatabaseState, loss: &ClusterError) {
-        kotoba_runtime::warn!("{}, so {} gets a new full backup", loss.what(), database.name);
+        tracing::warn!("{}, so {} gets a new full backup", loss.what(), database.name);
         self.state().loss = Some((loss.what(), Instant::now()));
     }
 }

@@ -152,14 +152,14 @@ impl TwoPhaseCommit {
                     if !is_renewal {
                         stalled_at = Some(self.manager.router.deadline());
                     }
-                    kotoba_runtime::debug!(?attempt, number, ?outcome, "a step of a commit");
+                    tracing::debug!(?attempt, number, ?outcome, "a step of a commit");
                     coordinator.on_outcome(number, outcome);
                     turns.insert(number, turn);
                     turns.retain(|number, _| coordinator.may_repeat(*number));
                 }
                 Ok(Completion::Timestamp(at)) => coordinator.on_timestamp(at),
                 Ok(Completion::Validation(is_valid)) => {
-                    kotoba_runtime::debug!(?attempt, ?is_valid, "a read set was validated");
+                    tracing::debug!(?attempt, ?is_valid, "a read set was validated");
                     coordinator.on_validated(matches!(is_valid, Ok(true)));
                     if let Err(error) = is_valid {
                         is_answered = true;

@@ -41,7 +41,7 @@ impl Databases {
     ) -> Result<(), Failure> {
         self.catch_up().await.map_err(failure)?;
         self.resources.users.authorize(login, Some(Role::Admin), "changing databases").map_err(failure)?;
-        kotoba_runtime::info!(by = login.name(), ?command, "changing databases");
+        tracing::info!(by = login.name(), ?command, "changing databases");
         match command {
             DatabaseCommand::Create { name, if_exists, source, as_of, options, wait } => {
                 self.check_creation()?;
@@ -280,7 +280,7 @@ impl Databases {
         if let Some(manager) = self.get(id.home())
             && let Err(error) = manager.current().settle_schema().await
         {
-            kotoba_runtime::warn!("the constraints of database {id} are not checked yet: {}", error.what());
+            tracing::warn!("the constraints of database {id} are not checked yet: {}", error.what());
         }
         Ok(())
     }

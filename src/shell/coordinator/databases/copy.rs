@@ -87,7 +87,7 @@ impl Databases {
         if let Some(epoch) = self.directory().get(id).map(|database| database.epoch)
             && self.propose(DatabaseCommand::Resume(id, epoch)).await?
         {
-            kotoba_runtime::warn!("the switch of database {id} is postponed: {}", error.what());
+            tracing::warn!("the switch of database {id} is postponed: {}", error.what());
             return Box::pin(self.finish(id, false)).await.map(ControlFlow::Continue);
         }
         Err(error)
@@ -118,7 +118,7 @@ impl Databases {
 
     pub(super) async fn cancel(&self, target: LayoutId, why: &str) -> Result<(), ClusterError> {
         if self.propose(DatabaseCommand::Cancel(target, why.to_owned())).await? {
-            kotoba_runtime::warn!("the copy into layout {} is cancelled: {why}", target.0);
+            tracing::warn!("the copy into layout {} is cancelled: {why}", target.0);
         }
         Ok(())
     }

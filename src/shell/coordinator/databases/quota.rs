@@ -57,7 +57,7 @@ pub(super) async fn run(databases: &Weak<Databases>) -> Option<()> {
                 }
             };
             if let Err(error) = unless_stopped(&manager, checking).await? {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "the quota of database {} cannot be checked: {}",
                     directory.name(id),
                     error.what()

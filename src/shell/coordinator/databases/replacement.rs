@@ -122,10 +122,9 @@ impl Databases {
                     break;
                 }
                 Ok(None) => return Ok(()),
-                Err(error) => kotoba_runtime::warn!(
-                    "the replacement by database {successor} is postponed: {}",
-                    error.what()
-                ),
+                Err(error) => {
+                    tracing::warn!("the replacement by database {successor} is postponed: {}", error.what())
+                }
             }
             sleep(FREEZE_INTERVAL).await;
         }

@@ -118,7 +118,7 @@ impl Databases {
 
     async fn run_job(self: Arc<Self>, id: DatabaseId) {
         if let Some(Err(error)) = unless_stopped(&self.default, self.finish(id, true)).await {
-            kotoba_runtime::warn!("the job of database {id} will be resumed: {}", error.what());
+            tracing::warn!("the job of database {id} will be resumed: {}", error.what());
         }
     }
 

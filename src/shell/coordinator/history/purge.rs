@@ -40,7 +40,7 @@ pub(crate) async fn run(weak: Weak<TransactionManager>) {
         match unless_stopped(&manager, manager.purge(&mut purged)).await {
             Some(Ok(true)) => due = Instant::now() + interval,
             Some(Ok(false)) => {}
-            Some(Err(error)) => kotoba_runtime::debug!(%error, "tombstones were not removed"),
+            Some(Err(error)) => tracing::debug!(%error, "tombstones were not removed"),
             None => return,
         }
     }

@@ -94,7 +94,7 @@ pub(crate) async fn advance(weak: Weak<TransactionManager>) {
                 Ok(())
             });
             if let Some(Err(error)) = unless_stopped(&manager, advancing).await {
-                kotoba_runtime::debug!(%error, "the horizon was not raised");
+                tracing::debug!(%error, "the horizon was not raised");
             }
         }
     }
@@ -115,7 +115,7 @@ pub(crate) async fn collect(weak: Weak<TransactionManager>) {
             }
             match unless_stopped(&manager, manager.collect(partition, horizon)).await {
                 Some(Ok(true)) => _ = collected.insert(partition, horizon),
-                Some(Err(error)) => kotoba_runtime::debug!(%partition, %error, "history was not collected"),
+                Some(Err(error)) => tracing::debug!(%partition, %error, "history was not collected"),
                 Some(Ok(false)) => {}
                 None => return,
             }

@@ -63,7 +63,7 @@ pub(crate) async fn run(resolver: Weak<IntentResolver>, database: Arc<DatabaseSt
                 cleanup.task = Some(kotoba_runtime::spawn(async move {
                     // After a failure the next scan finds the leftover again.
                     let outcome = resolver.clean_up(partition, &leftover).await;
-                    kotoba_runtime::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
+                    tracing::debug!(%partition, ?leftover, ?outcome, "cleanup of an abandoned transaction");
                 }));
             }
             cleanups.insert(key, cleanup);

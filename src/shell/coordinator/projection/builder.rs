@@ -143,7 +143,7 @@ impl Builder {
         let pause = match interruption {
             None => None,
             Some(Interruption::Failed(error)) => {
-                kotoba_runtime::debug!(%error, "the projection could not be advanced");
+                tracing::debug!(%error, "the projection could not be advanced");
                 if self
                     .feed
                     .as_ref()
@@ -163,7 +163,7 @@ impl Builder {
                 Some(RETRY)
             }
             Some(Interruption::TooLarge) => {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "the graph does not fit in the projection's {} MiB, so statements read the store; next: raise \
                      --projection-memory",
                     manager.projection.share() >> 20
@@ -275,7 +275,7 @@ impl Builder {
                 self.build_declared_indexes(manager).await?;
                 let seconds = began.elapsed().as_secs_f32();
                 let mib = self.feed().sink.editor.bytes().total() >> 20;
-                kotoba_runtime::debug!("the projection is built: {mib} MiB in {seconds:.1} s");
+                tracing::debug!("the projection is built: {mib} MiB in {seconds:.1} s");
             }
             self.publish(manager, admitted, false);
         }
@@ -328,7 +328,7 @@ impl Builder {
             batch = applied.and(next.map_err(Interruption::Failed))?;
             if left(report).is_zero() {
                 report += REPORT;
-                kotoba_runtime::info!(
+                tracing::info!(
                     "the projection has taken in {} nodes and relationships so far",
                     self.feed().sink.changes
                 );

@@ -158,8 +158,8 @@ impl ProjectionService {
             return;
         }
         match veto {
-            Some(veto) => kotoba_runtime::info!("statements read the store: {}", veto.reason()),
-            None => kotoba_runtime::info!("statements may use the projection again"),
+            Some(veto) => tracing::info!("statements read the store: {}", veto.reason()),
+            None => tracing::info!("statements may use the projection again"),
         }
         // The builder frees the projection, and builds the next one only for a statement.
         self.demand.send_modify(|demand| demand.timestamp = Timestamp::ZERO);

@@ -81,7 +81,7 @@ impl Databases {
                 () = self.send_notices() => {}
             }
             self.warm_up.is_running.store(false, Relaxed);
-            kotoba_runtime::info!("the warm-up has ended after {:.1?}", began.elapsed());
+            tracing::info!("the warm-up has ended after {:.1?}", began.elapsed());
         }
         loop {
             sleep(SAVE_INTERVAL).await;

@@ -69,7 +69,7 @@ impl ReadService {
             match self.router.unless_silent(peer, calling).await {
                 Ok(Some(Reply::Admission(positions))) => positions,
                 failed => {
-                    kotoba_runtime::debug!(%peer, ?failed, "a round was not admitted, so it reads these partitions");
+                    tracing::debug!(%peer, ?failed, "a round was not admitted, so it reads these partitions");
                     Vec::new()
                 }
             }

@@ -91,9 +91,8 @@ impl ReadService {
             _ => ResponseSize::Any,
         };
         let answers = self.request(peer, request, size, self.window.get(), within).await;
-        let answers = answers
-            .inspect_err(|error| kotoba_runtime::debug!(peer = peer.0, %error, "a request failed"))
-            .ok()?;
+        let answers =
+            answers.inspect_err(|error| tracing::debug!(peer = peer.0, %error, "a request failed")).ok()?;
         postcard::from_bytes(&answers.first()?.looked).ok()
     }
 }

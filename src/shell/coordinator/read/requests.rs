@@ -59,7 +59,7 @@ impl Transport for NodeTransport<'_> {
 
     async fn record(&self, holder: Holder) -> Result<Option<Record>, ClusterError> {
         let record = self.manager.intents.record(holder, self.manager.router.deadline()).await?;
-        kotoba_runtime::debug!(?holder, ?record, "a read met an intent");
+        tracing::debug!(?holder, ?record, "a read met an intent");
         Ok(record)
     }
 

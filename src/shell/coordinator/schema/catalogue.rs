@@ -85,9 +85,9 @@ impl TransactionManager {
             && self.schema.catalogue().is_ok_and(|now| now.rules.iter().any(is_left));
         let (name, what) = (&self.database().name, error.what());
         if !is_violated {
-            kotoba_runtime::warn!("a change of constraints in {name} was not completed: {what}");
+            tracing::warn!("a change of constraints in {name} was not completed: {what}");
         } else if !self.schema.is_violated.swap(true, Relaxed) {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "the restored data of {name} violates a constraint, which new writes still obey: {what}"
             );
         }

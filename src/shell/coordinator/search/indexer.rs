@@ -226,7 +226,7 @@ impl Indexer {
                 }
                 Err(error) if is_retry => return Err(Interruption::Broken(error.to_string())),
                 Err(error) => {
-                    kotoba_runtime::warn!("search index {} is built again: {error}", self.index.name);
+                    tracing::warn!("search index {} is built again: {error}", self.index.name);
                 }
             }
             is_retry = true;
@@ -505,7 +505,7 @@ impl Indexer {
                 if let Err(error) =
                     scheduler.blocking(job).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
                 {
-                    kotoba_runtime::warn!(
+                    tracing::warn!(
                         "search index {name} could not be saved, so a restart has more to index: {error}"
                     );
                 }
@@ -542,9 +542,9 @@ impl Indexer {
         self.next_report = now + REPORT;
         if busy_since.is_some_and(|since| now - since >= REPORT / 2) {
             let count = self.progress.entities_read;
-            kotoba_runtime::info!("search index {} has read {count} entities so far", self.index.name);
+            tracing::info!("search index {} has read {count} entities so far", self.index.name);
         } else if unlinked > PAGE_ROWS as usize {
-            kotoba_runtime::info!("search index {} has {unlinked} vectors left to link", self.index.name);
+            tracing::info!("search index {} has {unlinked} vectors left to link", self.index.name);
         }
     }
 
@@ -554,18 +554,18 @@ impl Indexer {
         let name = Arc::clone(&self.index.name);
         let directory = match interruption {
             Interruption::Unavailable(error) => {
-                kotoba_runtime::debug!(%error, "search index {name} could not be advanced");
+                tracing::debug!(%error, "search index {name} could not be advanced");
                 return RETRY;
             }
             Interruption::Broken(why) => {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "search index {name} will be built again, and searches scan until then: {why}"
                 );
                 self.set_status(|status| status.file_bytes = Some(0));
                 self.directory.clone()
             }
             Interruption::TooLarge(why) => {
-                kotoba_runtime::warn!("searches scan, since index {name} needs {why}");
+                tracing::warn!("searches scan, since index {name} needs {why}");
                 self.failures += 4;
                 None
             }

@@ -147,7 +147,7 @@ impl Supervisor {
         match manager.step(true, delete).await? {
             Ok(()) => self.has_orphans = false,
             Err(error) => {
-                kotoba_runtime::warn!("the files of a dropped search index could not be deleted: {error}");
+                tracing::warn!("the files of a dropped search index could not be deleted: {error}");
             }
         }
         Ok(())

@@ -30,13 +30,13 @@ impl Budget {
         let (memory, source) =
             configured.or_else(process::memory_limit).unwrap_or((MEMORY_ASSUMED, "assumed"));
         let budget = Self::new(limits, memory);
-        kotoba_runtime::info!(
+        tracing::info!(
             query_mib = budget.query_bytes >> 20,
             statement_mib = budget.statement_bytes >> 20,
             transaction_mib = budget.transaction_bytes >> 20,
             projection_mib = budget.projection_bytes >> 20,
             statement_threads = budget.threads,
-            transaction_timeout = budget.timeout.map(kotoba_runtime::log::field::debug),
+            transaction_timeout = budget.timeout.map(tracing::field::debug),
             "limits for {} MiB of memory ({source})",
             memory >> 20
         );

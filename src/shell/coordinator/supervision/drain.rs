@@ -95,7 +95,7 @@ impl TransactionManager {
                 activity.terminate(Abort::Stopping);
             }
             if !wait(began, limit, || Arc::strong_count(&self.drain.work.0) == 1).await {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "writes are still under way after {limit:?}: their clients may not learn the outcome"
                 );
             }

@@ -258,7 +258,7 @@ impl TransactionManager {
         let outcome = |id: u64| match answers.get(&(id % PEERS))? {
             Ok(found) => {
                 let (username, is_stopped) = found.get(&id)?;
-                kotoba_runtime::info!(user = username, by, is_stopped, "terminating {ID_PREFIX}{id}");
+                tracing::info!(user = username, by, is_stopped, "terminating {ID_PREFIX}{id}");
                 let message = if *is_stopped {
                     "Transaction terminated."
                 } else {

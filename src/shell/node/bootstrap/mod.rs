@@ -180,7 +180,7 @@ pub async fn come_back(
     match resume(&own, membership, plan, &answers) {
         Resumption::Go(doubts) => {
             for doubt in doubts {
-                kotoba_runtime::warn!("{doubt}");
+                tracing::warn!("{doubt}");
             }
             Ok(())
         }
@@ -242,7 +242,7 @@ fn tell(waiting: &watch::Sender<Vec<String>>, reasons: Vec<String>) {
             return false;
         }
         for reason in &reasons {
-            kotoba_runtime::warn!("waiting: {reason}");
+            tracing::warn!("waiting: {reason}");
         }
         *told = reasons;
         true

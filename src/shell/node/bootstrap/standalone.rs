@@ -59,7 +59,7 @@ pub async fn claimed(dir: &Path, mut claims: Claims, yields: impl Fn() -> bool) 
          cluster {cluster}. To rejoin that, move this directory away and start with --peers={address}"
     );
     if let Err(error) = write(dir, &reason) {
-        kotoba_runtime::warn!("{}", error.report());
+        tracing::warn!("{}", error.report());
     }
     refusal(dir, &reason)
 }

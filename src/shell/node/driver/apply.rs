@@ -178,7 +178,7 @@ impl<V: Send + 'static> Driver<V> {
             ApplyEvent::Failed { group, problem, .. }
                 if matches!(self.suspended.get(&group), Some(Repair::Importing(_))) =>
             {
-                kotoba_runtime::warn!(%group, "a fetched state cannot be imported: {problem}");
+                tracing::warn!(%group, "a fetched state cannot be imported: {problem}");
                 self.suspended.insert(group, Repair::Fetching);
             }
             // Its log is intact, so a restart may heal it.

@@ -86,7 +86,7 @@ impl<V: Send + 'static> Driver<V> {
         );
         let allowance = scarce.map(|bytes| debt.saturating_add_unsigned(bytes.div_ceil(ROUNDS)));
         if std::mem::replace(&mut self.catch_ups.allowance, allowance).is_none() && allowance.is_some() {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "writes are slowed down until a follower has caught up; next: raise the log's disk budget if that is common"
             );
         }

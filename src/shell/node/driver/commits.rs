@@ -57,7 +57,7 @@ impl CommitRecorder {
         if let Err(error) = result
             && !self.has_failed
         {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "commit indexes cannot be stored in wal/: {error}; check the disk, or after a crash this node needs a leader to \
                  replay its latest writes"
             );

@@ -51,7 +51,7 @@ impl<V: Send + 'static> Driver<V> {
 
     fn use_reserve(&mut self, is_needed: bool) {
         if is_needed && !self.full.uses_reserve {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "too few other disks have room: the node goes on from its reserve, for reads, backups, retention and new members"
             );
         }
@@ -70,9 +70,9 @@ impl<V: Send + 'static> Driver<V> {
                     "the data directory has no room: less than {reserve} MiB are free on its disk, a quota is used up, or \
                      too many files are open"
                 );
-                kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::DiskFull, what).report());
+                tracing::error!("{}", ClusterError::new(ErrorCode::DiskFull, what).report());
             }
-            (true, false) => kotoba_runtime::info!("there is room on the disk again"),
+            (true, false) => tracing::info!("there is room on the disk again"),
             _ => {}
         }
         if std::mem::replace(&mut self.full.is_stopped, is_stopped) != is_stopped {

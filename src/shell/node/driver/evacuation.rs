@@ -43,7 +43,7 @@ impl<V: Send + 'static> Driver<V> {
         if moves.is_empty() {
             return;
         }
-        kotoba_runtime::info!("handing over the leadership of {} groups to fitter nodes", moves.len());
+        tracing::info!("handing over the leadership of {} groups to fitter nodes", moves.len());
         self.evacuation =
             Some(Evacuation { attempts: attempts + 1, next_attempt: now + election * RETRY_ELECTIONS });
         for (group, to) in moves {

@@ -157,12 +157,12 @@ impl Held {
             held.fault = damage.map(|what| GroupFault::new(ErrorCode::DataDirDamaged, what));
             if let Some(fault) = &held.fault {
                 replicas.stop(group);
-                kotoba_runtime::error!("{}", fault.error(group).report());
+                tracing::error!("{}", fault.error(group).report());
             } else if lost_at.is_some() && replicas.suspend(group) {
                 let fault = held.fault.insert(GroupFault::lost_state("the graph store has lost its state"));
-                kotoba_runtime::error!("{}", fault.error(group).report());
+                tracing::error!("{}", fault.error(group).report());
             } else if let Some(fault) = replicas.node().replica(group).and_then(GroupFault::of_lacking) {
-                kotoba_runtime::warn!("{}: {fault}", name_of(group));
+                tracing::warn!("{}: {fault}", name_of(group));
             }
             groups.push(held);
         }

@@ -107,7 +107,7 @@ impl<V: Send + 'static> Driver<V> {
     fn tell_of_broken_promises(&mut self, lost: u64) {
         self.housekeeping.promises_broken += lost;
         if lost > 0 {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "a follower's disk lost entries of the log that it had acknowledged, {} times since this node \
                  started; they were sent again",
                 self.housekeeping.promises_broken

@@ -88,7 +88,7 @@ impl<V: Send + 'static> Driver<V> {
             groups.filter_map(|group| Some((*group, self.rightful_leader(*group, now, quiet)?)))
         };
         for (group, to) in Vec::from_iter(of(true).take(1).chain(of(false).take(DATABASE_TRANSFERS))) {
-            kotoba_runtime::info!(%group, %to, "handing leadership over to the one who should have it");
+            tracing::info!(%group, %to, "handing leadership over to the one who should have it");
             self.step_group(group, Input::TransferLeadership(Some(to)));
             let begins = self
                 .replicas

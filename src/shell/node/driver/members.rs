@@ -104,7 +104,7 @@ impl Moves {
             ReconfigurationRefusal::LosesQuorum { .. } | ReconfigurationRefusal::TooFewCopies { .. }
         );
         if waits && self.waiting.insert(group, why) != Some(why) {
-            kotoba_runtime::warn!(%group, "its members cannot change yet: {why}");
+            tracing::warn!(%group, "its members cannot change yet: {why}");
         }
     }
 
@@ -135,7 +135,7 @@ impl<V: Send + 'static> Driver<V> {
     pub(super) fn change_members_of(&mut self, groups: &[GroupId]) {
         for &group in groups {
             let Some(change) = self.next_change(group) else { continue };
-            kotoba_runtime::debug!(%group, ?change, "changing members");
+            tracing::debug!(%group, ?change, "changing members");
             self.step_group(group, Input::Reconfigure { change, payload: kotoba_host::replicas::STAGED });
         }
     }
@@ -170,7 +170,7 @@ impl<V: Send + 'static> Driver<V> {
         for report in &reports {
             self.moves.reports.made(report.group, now);
         }
-        kotoba_runtime::debug!(%to, ?reports, "reporting members");
+        tracing::debug!(%to, ?reports, "reporting members");
         if to == self.shared.peer {
             self.on_members(reports);
         } else {
@@ -226,7 +226,7 @@ impl<V: Send + 'static> Driver<V> {
             too_full.retain(|peer| capacities.0.contains_key(peer));
             for peer in too_full.difference(&self.moves.too_full) {
                 let node = &meta.members[peer].node;
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "replicas wait for room on the disk of node {node}; next: enlarge it, or add a node"
                 );
             }
@@ -241,7 +241,7 @@ impl<V: Send + 'static> Driver<V> {
             if matches!(command, MetaCommand::RemoveNode { peer } if self.awaits_drain(peer)) {
                 continue;
             }
-            kotoba_runtime::debug!(?command, "proposing");
+            tracing::debug!(?command, "proposing");
             self.propose_to_meta(&command);
         }
     }

@@ -278,7 +278,7 @@ impl<V: Send + 'static> Driver<V> {
             self.now = self.clock.now();
             if self.replicas.excuse_lateness(self.now) {
                 watcher::set(self.replicas.node());
-                kotoba_runtime::info!(
+                tracing::info!(
                     "this node stood still: it listens for an election time-out before it misses anybody"
                 );
             }
@@ -370,7 +370,7 @@ impl<V: Send + 'static> Driver<V> {
     /// Takes a group of this node out of service: whoever waits for it is told, and what comes goes to
     /// other nodes.
     fn fail(&mut self, group: GroupId, fault: &GroupFault) {
-        kotoba_runtime::error!("{}", fault.error(group).report());
+        tracing::error!("{}", fault.error(group).report());
         if self.suspended.remove(&group).is_some() {
             // So that an import under way is not taken for its leader's snapshot.
             self.replicas.stop(group);
@@ -479,7 +479,7 @@ impl<V: Send + 'static> Driver<V> {
         }
         commits.close().await;
         if let Err(error) = wal.close().await {
-            kotoba_runtime::error!("the log was not written to its end: {error}");
+            tracing::error!("the log was not written to its end: {error}");
         }
         // Who asked may be gone.
         let _ = done.send(());

@@ -54,7 +54,7 @@ impl<V: Send + 'static> Driver<V> {
             Output::TransferRefused(reason) => self.on_transfer_refused(reason),
             Output::TransferEnded(outcome) => self.on_transfer_ended(group, outcome),
             Output::RoleChanged(report) => self.on_role(group, report),
-            Output::Members(members) => kotoba_runtime::debug!(%group, ?members, "members changed"),
+            Output::Members(members) => tracing::debug!(%group, ?members, "members changed"),
             Output::BuildSnapshot { .. } => self.build_snapshot(group),
             Output::Faulted(fault) => self.on_fault(group, fault),
         }
@@ -82,7 +82,7 @@ impl<V: Send + 'static> Driver<V> {
             self.moves.plan_again();
         }
         self.shared.changes.send_modify(|changes| *changes += 1);
-        kotoba_runtime::debug!(%group, role = ?report.role, term = %report.term, ?leader, "role changed");
+        tracing::debug!(%group, role = ?report.role, term = %report.term, ?leader, "role changed");
         if let Some(leader) = leader
             && before != Some(leader)
             && is_reported

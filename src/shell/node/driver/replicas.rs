@@ -94,7 +94,7 @@ impl<V: Send + 'static> Driver<V> {
             return self.founding.add(HeldGroup::empty(group, id), layout, first);
         }
         let settings = self.settings.replica.settings(group, id);
-        kotoba_runtime::info!(%group, replica = %id, "a new replica begins");
+        tracing::info!(%group, replica = %id, "a new replica begins");
         self.replicas.begin(self.now, group, settings, Restored::default(), routes_of(&self.meta, group));
         self.hold(HeldGroup::empty(group, id), layout);
     }
@@ -108,7 +108,7 @@ impl<V: Send + 'static> Driver<V> {
 
     pub(super) fn end_replica(&mut self, group: GroupId) {
         let Some(mut state) = self.groups.remove(&group) else { return };
-        kotoba_runtime::info!(%group, replica = %state.id, "a replica ends: its group has let go of it");
+        tracing::info!(%group, replica = %state.id, "a replica ends: its group has let go of it");
         let moved = GroupFault::new(ErrorCode::Unavailable, "it moved to another node");
         state.fail(&moved);
         self.refuse_reads(group, &moved);

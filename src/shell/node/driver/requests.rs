@@ -302,10 +302,10 @@ impl<V: Send + 'static> Driver<V> {
         match self.replicas.receive(sender, group, message, payload) {
             Ok(input) => self.step_group(group, input),
             Err(Rejection::WrongSender) => {
-                kotoba_runtime::warn!(%group, peer, "a message of replica {from} came from a node that it is not on");
+                tracing::warn!(%group, peer, "a message of replica {from} came from a node that it is not on");
             }
             Err(Rejection::WrongRepair) => {
-                kotoba_runtime::warn!(%group, peer, "entries given back by replica {from} are not those that were lost");
+                tracing::warn!(%group, peer, "entries given back by replica {from} are not those that were lost");
             }
         }
     }

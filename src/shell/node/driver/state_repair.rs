@@ -88,7 +88,7 @@ impl<V: Send + 'static> Driver<V> {
         // A new hint: the old one keeps its fault.
         self.hold(held, Arc::clone(&old.layout));
         self.shared.metrics.replaced.inc();
-        kotoba_runtime::info!(%group, %applied, "a damaged replica has the state of another one now");
+        tracing::info!(%group, %applied, "a damaged replica has the state of another one now");
         let was_fetched = matches!(repair, Repair::Importing(_));
         if let Repair::Importing(reply) = repair {
             _ = reply.send(true);

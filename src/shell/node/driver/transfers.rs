@@ -58,7 +58,7 @@ impl<V: Send + 'static> Driver<V> {
     }
 
     pub(super) fn on_transfer_ended(&mut self, group: GroupId, outcome: TransferOutcome) {
-        kotoba_runtime::info!(%group, ?outcome, "leadership was to be handed over");
+        tracing::info!(%group, ?outcome, "leadership was to be handed over");
         self.note_transfer(outcome);
         if let Some(reply) = self.transfers.under_way.remove(&group) {
             let _ = reply.send(Ok(outcome));

@@ -99,7 +99,7 @@ fn open(peers: Peers, peer: PeerId) -> Link {
             carried = carry(&peers, peer, waiting, &bytes) => carried,
         };
         if let Err(reason) = carried {
-            kotoba_runtime::warn!(peer = peer.0, "snapshot stream broke: {reason}");
+            tracing::warn!(peer = peer.0, "snapshot stream broke: {reason}");
         }
     });
     link

@@ -111,11 +111,11 @@ impl Peers {
             {
                 let (node, address) = (&member.record.node_id, &member.record.address);
                 match health {
-                    Health::Alive => kotoba_runtime::info!("node {node} is alive again"),
+                    Health::Alive => tracing::info!("node {node} is alive again"),
                     Health::Suspected => {
-                        kotoba_runtime::info!("node {node} is suspected: its heartbeats are missing");
+                        tracing::info!("node {node} is suspected: its heartbeats are missing");
                     }
-                    Health::Failed => kotoba_runtime::warn!(
+                    Health::Failed => tracing::warn!(
                         "node {node} at {address} has failed; next: start it, check the network, or `member remove {node}`"
                     ),
                 }

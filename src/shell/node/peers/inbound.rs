@@ -167,7 +167,7 @@ pub(super) async fn receive(
     }
     // A stream that a newer one replaced, or that this node ended, says nothing about the peer.
     if queue.close(connection) {
-        kotoba_runtime::debug!(peer = peer.0, counters = ?peers.counters(), "stream closed");
+        tracing::debug!(peer = peer.0, counters = ?peers.counters(), "stream closed");
         let _ = peers.0.config.commands.send(Command::PeerClosed(peer)).await;
     }
 }
@@ -233,7 +233,7 @@ async fn hand_on(
     errors.extend(malformed.into_iter().filter_map(Result::err));
     count(&peers.0.counters.messages_malformed, errors.len() as u64);
     for error in errors {
-        kotoba_runtime::debug!(peer = peer.0, "message dropped: {error}");
+        tracing::debug!(peer = peer.0, "message dropped: {error}");
     }
     let reports: Vec<_> = reports.into_iter().flatten().collect();
     if !reports.is_empty() && peers.0.config.commands.send(Command::Members(reports)).await.is_err() {
@@ -266,7 +266,7 @@ async fn receive_bulk(peers: &Peers, peer: PeerId, mut inbound: Streaming<v1::Ra
             Ok(message) => message,
             Err(error) => {
                 count(&peers.0.counters.messages_malformed, 1);
-                kotoba_runtime::debug!(peer = peer.0, "part of a snapshot dropped: {error}");
+                tracing::debug!(peer = peer.0, "part of a snapshot dropped: {error}");
                 continue;
             }
         };

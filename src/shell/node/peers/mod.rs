@@ -550,9 +550,9 @@ impl Peers {
             let mut refusals = self.0.refusals.lock().expect("no holder of this lock panics");
             if refusals.is_news(refusal, Instant::now()) {
                 let error = ClusterError::from(refusal.clone());
-                kotoba_runtime::warn!("a node that dialled is refused: {}", error.report());
+                tracing::warn!("a node that dialled is refused: {}", error.report());
             } else {
-                kotoba_runtime::debug!("a node that dialled is refused: {refusal}");
+                tracing::debug!("a node that dialled is refused: {refusal}");
             }
         })
     }
@@ -651,7 +651,7 @@ impl Peers {
 
     fn note_connection(&self, peer: PeerId) {
         count(&self.0.counters.connections, 1);
-        kotoba_runtime::debug!(peer = peer.0, "stream established");
+        tracing::debug!(peer = peer.0, "stream established");
     }
 
     fn note(&self, pushed: Pushed, messages: u64) {

@@ -220,7 +220,7 @@ async fn locate(peers: &Peers, record: &PeerRecord) -> Option<String> {
 /// One line for a reason, not one for every attempt.
 fn tell_once(told: &mut Option<ClusterError>, record: &PeerRecord, reason: ClusterError) {
     if told.as_ref() != Some(&reason) {
-        kotoba_runtime::warn!(node = %record.node_id, address = %record.address, "no stream: {}", reason.report());
+        tracing::warn!(node = %record.node_id, address = %record.address, "no stream: {}", reason.report());
         *told = Some(reason);
     }
 }

@@ -553,7 +553,7 @@ impl Keeper {
     /// Nothing more is taken.
     fn fail(&mut self, error: &ClusterError) {
         if self.broken.is_none() {
-            kotoba_runtime::error!("{}", error.report());
+            tracing::error!("{}", error.report());
             self.tell(Some(error));
             self.broken = Some(error.clone());
         }
@@ -620,7 +620,7 @@ impl Keeper {
         if let Some(log) = self.log.take()
             && let Err(error) = log.close().await
         {
-            kotoba_runtime::warn!("the log of queued writes was not closed: {error}");
+            tracing::warn!("the log of queued writes was not closed: {error}");
         }
         while let Ok((tags, result)) = self.written.1.try_recv() {
             self.on_written(&tags, &result);

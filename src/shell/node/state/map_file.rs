@@ -47,7 +47,7 @@ impl MapFile {
                 .and_then(|()| file.sync_all())
         });
         if let Err(error) = &written {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "{} cannot be written, so the graph store has the only copy of the map: {error}",
                 path.display()
             );

@@ -125,7 +125,7 @@ impl SnapshotBuilder {
             BuildJob::Scrub { applied, reply } => {
                 let scrubbed = self
                     .scrub(&applied)
-                    .inspect_err(|error| kotoba_runtime::warn!("a snapshot cannot be removed: {error}"));
+                    .inspect_err(|error| tracing::warn!("a snapshot cannot be removed: {error}"));
                 _ = reply.send(scrubbed.is_ok());
             }
             BuildJob::Forget { group } => {
@@ -165,11 +165,11 @@ impl SnapshotBuilder {
                 let before = self.built.insert(group, id);
                 // Chunks of the one before may still be asked for; they count as lost.
                 before.map(|id| fs::remove_file(self.dir.join(built_name(group, id))));
-                kotoba_runtime::info!(%group, %index, bytes, "built a snapshot");
+                tracing::info!(%group, %index, bytes, "built a snapshot");
                 Some(BuiltSnapshot { id, index, bytes })
             }
             Err(problem) => {
-                kotoba_runtime::warn!(%group, "cannot build a snapshot: {problem}");
+                tracing::warn!(%group, "cannot build a snapshot: {problem}");
                 // A disk that is full needs the room. Where the file was never made there is nothing to remove.
                 let _ = fs::remove_file(&path);
                 None
@@ -186,7 +186,7 @@ impl SnapshotBuilder {
     fn check(&self, Received { group, transfer, position, bytes }: Received) {
         let path = self.dir.join(received_name(group, position));
         let accepted = accept(&path, group, position).inspect_err(|error| {
-            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot that arrived is fetched again: {error}");
+            tracing::warn!(%group, path = %path.display(), "a snapshot that arrived is fetched again: {error}");
         });
         self.report(SnapshotEvent::Stored { group, transfer, length: accepted.is_ok().then_some(bytes) });
     }
@@ -197,7 +197,7 @@ impl SnapshotBuilder {
         }
         let path = self.dir.join(built_name(group, id));
         if let Err(error) = read_whole(&path, group) {
-            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot is built again, because it is damaged: {error}");
+            tracing::warn!(%group, path = %path.display(), "a snapshot is built again, because it is damaged: {error}");
             self.built.remove(&group);
             // Whoever asks for a part of it hears that it is gone. One that stays would be found here again.
             let _ = fs::remove_file(&path);
@@ -257,7 +257,7 @@ impl SnapshotWorker {
         }
         let path = self.dir.join(built_name(group, id));
         let bytes = read_at(&path, chunk.offset, chunk.length).inspect_err(|error| {
-            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be read: {error}");
+            tracing::warn!(%group, path = %path.display(), "a snapshot cannot be read: {error}");
         });
         self.report(SnapshotEvent::ChunkRead { group, peer, bytes: bytes.ok() });
     }
@@ -268,7 +268,7 @@ impl SnapshotWorker {
         let cleared = if offset == 0 { self.remove(&format!("received-{}-", group.0)) } else { Ok(()) };
         let write = |at, chunk: &Bytes| write_at(&path, at, chunk).map(|()| at + chunk.len() as u64);
         let length = cleared.and_then(|()| chunks.iter().try_fold(offset, write)).inspect_err(|error| {
-            kotoba_runtime::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
+            tracing::warn!(%group, path = %path.display(), "a snapshot cannot be stored: {error}");
         });
         self.report(match length {
             Ok(bytes) if bytes == whole.bytes => {
@@ -283,7 +283,7 @@ impl SnapshotWorker {
         for kind in ["built", "received"] {
             if let Err(error) = self.remove(&format!("{kind}-{}-", group.0)) {
                 // They cost room and nothing else: their names are of positions that come once.
-                kotoba_runtime::warn!(%group, "snapshots that nobody needs cannot be removed: {error}");
+                tracing::warn!(%group, "snapshots that nobody needs cannot be removed: {error}");
             }
         }
         self.report(SnapshotEvent::Forgotten(group));
@@ -303,7 +303,7 @@ impl SnapshotWorker {
     fn read_entries(&self, plan: &ReadPlan, purpose: ReadPurpose) {
         let (group, entries) = (plan.group, self.reader.read(plan));
         if let Err(error @ (ReadError::Damaged { .. } | ReadError::Disk(_))) = &entries {
-            kotoba_runtime::warn!(%group, "log entries cannot be read: {error}");
+            tracing::warn!(%group, "log entries cannot be read: {error}");
         }
         self.report(SnapshotEvent::EntriesRead { group, purpose, entries });
     }
@@ -420,7 +420,7 @@ pub(crate) fn finish_installs<S: GraphStore>(
                     return Err(error.into());
                 }
                 Err(error) => {
-                    kotoba_runtime::error!(%group, path = %file.display(), "a snapshot cannot be installed: {error}");
+                    tracing::error!(%group, path = %file.display(), "a snapshot cannot be installed: {error}");
                 }
             }
         }

@@ -25,17 +25,13 @@ impl RefusalLog {
         if self.is_due(Refusal::Logon, user) {
             let why = if user.is_empty() { "unknown user" } else { "wrong password" };
             let user = Some(user).filter(|user| !user.is_empty());
-            kotoba_runtime::warn!(
-                user,
-                from = address.map(kotoba_runtime::log::field::display),
-                "logon failed: {why}"
-            );
+            tracing::warn!(user, from = address.map(tracing::field::display), "logon failed: {why}");
         }
     }
 
     pub(super) fn denied(&self, user: &str, action: &str) {
         if self.is_due(Refusal::Permission, user) {
-            kotoba_runtime::warn!(user, action, "permission denied");
+            tracing::warn!(user, action, "permission denied");
         }
     }
 
@@ -54,17 +50,17 @@ pub fn log_changes(before: &Accounts, after: &Accounts, by: &str) {
     let roles = |account: &Account| Vec::from_iter(account.roles.iter().map(|role| role.name())).join(",");
     for (user, account) in after.iter() {
         let Some(former) = before.get(user).filter(|former| former.id() == account.id()) else {
-            kotoba_runtime::info!(user, roles = roles(account), by, "user added");
+            tracing::info!(user, roles = roles(account), by, "user added");
             continue;
         };
         if former.hash != account.hash {
-            kotoba_runtime::info!(user, by, "password changed");
+            tracing::info!(user, by, "password changed");
         }
         if former.roles != account.roles || former.grants != account.grants {
-            kotoba_runtime::info!(user, roles = roles(account), by, "roles changed");
+            tracing::info!(user, roles = roles(account), by, "roles changed");
         }
     }
     for (user, _) in before.iter().filter(|(user, _)| after.get(user).is_none()) {
-        kotoba_runtime::info!(user, by, "user removed");
+        tracing::info!(user, by, "user removed");
     }
 }

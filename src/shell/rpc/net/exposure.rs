@@ -58,7 +58,7 @@ impl Exposure {
         loop {
             let warnings = self.warnings();
             for warning in warnings.iter().filter(|warning| !said.contains(*warning)) {
-                kotoba_runtime::warn!("{warning}");
+                tracing::warn!("{warning}");
             }
             said = warnings;
             tokio::time::sleep(LOOK_INTERVAL).await;

@@ -193,7 +193,7 @@ impl Segments for FileSegments {
             Ok(_) => self.survey().map(drop),
             // A commit has removed one of its segments, or the disk is full. Neither harms the index.
             Err(error) => {
-                kotoba_runtime::debug!("the segments of a full-text index were not merged: {error}");
+                tracing::debug!("the segments of a full-text index were not merged: {error}");
                 self.due = None;
                 Ok(())
             }

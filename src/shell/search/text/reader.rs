@@ -144,7 +144,7 @@ impl IndexReader for TextReader {
             Ok(matches) => Ok(Some(Box::new(matches))),
             Err(Interruption::Cancelled(error)) => Err(error),
             Err(Interruption::Io(error)) => {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "a full-text index cannot be read, so a search scans: {error}; next: restart the node"
                 );
                 Ok(None)

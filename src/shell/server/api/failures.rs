@@ -62,7 +62,7 @@ impl Shared {
             .partitioning
             .adopt_layout(&meta, &absent, handle.layout.id, || handle.shared.plan(&all, &absent))
         {
-            kotoba_runtime::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
+            tracing::warn!("the partition map of epoch {} cannot be shown: {error}", meta.map.epoch);
         }
     }
 
@@ -78,7 +78,7 @@ impl Shared {
             for peer in self.requested().intersection(&serving.failed_members()) {
                 let meta = serving.router.handle.meta();
                 if let Err(error) = services.request_absence(&meta.members[peer].node).await {
-                    kotoba_runtime::debug!("{error}");
+                    tracing::debug!("{error}");
                 }
             }
         }

@@ -40,7 +40,7 @@ impl Services {
                 && detector.verdict(&seen).is_some()
                 && let Err(error) = self.commit_verdict(|seen| Ok(detector.verdict(seen))).await
             {
-                kotoba_runtime::debug!("no absence mark has changed: {error}");
+                tracing::debug!("no absence mark has changed: {error}");
             }
         }
     }
@@ -98,12 +98,12 @@ impl Services {
         }
         let node = &meta.members[&peer].node;
         if absent {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "node {node} is absent: its replicas are rebuilt where other nodes can take them; next: repair it, or \
                  `member remove {node}`"
             );
         } else {
-            kotoba_runtime::info!("node {node} is no longer absent: it gets its replicas back");
+            tracing::info!("node {node} is no longer absent: it gets its replicas back");
         }
         Ok(())
     }

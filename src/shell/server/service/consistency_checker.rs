@@ -77,7 +77,7 @@ impl ConsistencyChecker {
             if let Some(&partition) = next
                 && let Err(error) = self.compare(partition).await
             {
-                kotoba_runtime::debug!("{} is not compared: {}", name_of(partition), error.what());
+                tracing::debug!("{} is not compared: {}", name_of(partition), error.what());
             }
             last = next.copied();
             if let Ok(serving) = self.services.serving() {
@@ -117,7 +117,7 @@ impl ConsistencyChecker {
                 name_of(group),
                 compared.marker
             );
-            kotoba_runtime::error!("{}", ClusterError::new(ErrorCode::StatesDiffer, what).report());
+            tracing::error!("{}", ClusterError::new(ErrorCode::StatesDiffer, what).report());
         }
         if let Verdict::Wrong(wrong) = verdict {
             // Whoever is still there the next time is asked and told again.
@@ -126,7 +126,7 @@ impl ConsistencyChecker {
                 if place.peer == handle.shared.peer {
                     services.check_own(partition, compared.marker).await?;
                 } else if let Err(error) = comparison.digest_of(place, Is::Wrong).await {
-                    kotoba_runtime::warn!(replica = %place.replica, "a wrong replica is not told so: {}", error.what());
+                    tracing::warn!(replica = %place.replica, "a wrong replica is not told so: {}", error.what());
                 }
             }
         }
@@ -168,7 +168,7 @@ impl Comparison<'_> {
             match self.digest_of(place, Is::Unknown).await {
                 Ok(digest) => _ = digests.insert(place.replica, digest),
                 Err(error) => {
-                    kotoba_runtime::debug!(replica = %place.replica, "a replica is not compared: {}", error.what());
+                    tracing::debug!(replica = %place.replica, "a replica is not compared: {}", error.what());
                 }
             }
         }

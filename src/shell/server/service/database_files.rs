@@ -39,7 +39,7 @@ impl Services {
                     let data_dir = data_dir.clone();
                     _ = kotoba_runtime::tasks::blocking(move || {
                         if let Err(error) = delete_folders(&data_dir, &directory) {
-                            kotoba_runtime::warn!(
+                            tracing::warn!(
                                 "files of a purged or repartitioned database cannot be deleted: {error}"
                             );
                         }

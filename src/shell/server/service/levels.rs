@@ -22,7 +22,7 @@ impl Services {
         }
         let able = followers.into_iter().collect();
         self.decide(LevelCommand::Raise { level, able }.encode()).await?;
-        kotoba_runtime::info!("the cluster has feature level {level} from now on");
+        tracing::info!("the cluster has feature level {level} from now on");
         Ok(())
     }
 

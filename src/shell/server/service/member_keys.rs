@@ -54,7 +54,7 @@ impl Services {
                 }
                 let _turn = self.0.settling.lock().await;
                 if let Err(error) = self.register_keys(&found).await {
-                    kotoba_runtime::debug!(%error, "the members' keys are not registered yet");
+                    tracing::debug!(%error, "the members' keys are not registered yet");
                 }
             }
             sleep(RETRY).await;

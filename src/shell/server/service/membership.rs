@@ -293,10 +293,7 @@ impl Introduction {
                         failures += 1;
                         // The first attempts come before the streams do.
                         if failures == FAILURES_QUIET {
-                            kotoba_runtime::warn!(
-                                "where this node is now is not known yet: {}",
-                                error.report()
-                            );
+                            tracing::warn!("where this node is now is not known yet: {}", error.report());
                         }
                     }
                 }

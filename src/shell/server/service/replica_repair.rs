@@ -54,7 +54,7 @@ impl ReplicaRepair {
             for (group, replica) in self.damaged() {
                 match self.replace(group, replica, identity).await {
                     Ok(()) => {
-                        kotoba_runtime::info!(%replica, "the damaged replica of {} is replaced by a new one", name_of(group));
+                        tracing::info!(%replica, "the damaged replica of {} is replaced by a new one", name_of(group));
                         self.count(group, replica);
                     }
                     Err(error) => drop(refused.insert(group, error.what())),
@@ -62,10 +62,7 @@ impl ReplicaRepair {
             }
             let first = refused.iter().next().map(|(group, why)| (*group, why.clone()));
             if let Some((_, why)) = first.as_ref().filter(|_| first != told) {
-                kotoba_runtime::warn!(
-                    replicas = refused.len(),
-                    "damaged replicas are not replaced yet: {why}"
-                );
+                tracing::warn!(replicas = refused.len(), "damaged replicas are not replaced yet: {why}");
             }
             told = first;
             *self.services.0.unhealed.lock().expect("no holder of this lock panics") = refused;

@@ -52,7 +52,7 @@ impl Scrubber {
             match Box::pin(self.scrub(erased)).await {
                 Ok(()) => database.scrubbed.store(erased.0, Ordering::Release),
                 Err(error) => {
-                    kotoba_runtime::warn!("erased data is still in this node's files: {}", error.what());
+                    tracing::warn!("erased data is still in this node's files: {}", error.what());
                     sleep(RETRY).await;
                 }
             }
@@ -103,7 +103,7 @@ impl Scrubber {
             }
             if reported.elapsed() >= REPORT {
                 reported = Instant::now();
-                kotoba_runtime::info!("erased data is still being removed from: {}", left.join(", "));
+                tracing::info!("erased data is still being removed from: {}", left.join(", "));
             }
             sleep(PAUSE).await;
         }
@@ -115,7 +115,7 @@ impl Scrubber {
             graph_dir::remove_damaged(data_dir).and_then(|()| write_marker(&folder, erased))
         })
         .await?;
-        kotoba_runtime::info!("removed erased data from all files in {:.1?}", began.elapsed());
+        tracing::info!("removed erased data from all files in {:.1?}", began.elapsed());
         Ok(())
     }
 

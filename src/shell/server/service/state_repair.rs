@@ -43,7 +43,7 @@ impl Services {
                     biased;
                     () = handle.commands.closed() => return,
                     repaired = Box::pin(self.repair_state(group, applied, &file)) => if let Err(error) = repaired {
-                        kotoba_runtime::warn!("the state of {} is not repaired yet: {}", name_of(group), error.what());
+                        tracing::warn!("the state of {} is not repaired yet: {}", name_of(group), error.what());
                     }
                 }
             }

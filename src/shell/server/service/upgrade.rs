@@ -66,7 +66,7 @@ impl Upgrade {
                 Err(error) => {
                     let why = Some(error.report());
                     if why != told {
-                        kotoba_runtime::info!("the feature level is not raised yet: {}", error.report());
+                        tracing::info!("the feature level is not raised yet: {}", error.report());
                     }
                     told = why;
                 }
@@ -85,7 +85,7 @@ impl Upgrade {
         let marked = tasks::blocking(move || Identity::mark(&data_dir, level)).await;
         marked.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
         self.hello.tell_format(format_of(level));
-        kotoba_runtime::info!(
+        tracing::info!(
             "every member can do feature level {}: no older program opens this data directory from now on",
             level
         );

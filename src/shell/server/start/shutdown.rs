@@ -43,7 +43,7 @@ impl Assembled {
             Box::pin(databases.flush_archive(limit)).await;
         }
         if timeout(HAND_OVER_MAX, self.handle.hand_over()).await.is_err() {
-            kotoba_runtime::warn!("nobody has taken over yet what this node led");
+            tracing::warn!("nobody has taken over yet what this node led");
         }
         closing.send_replace(true);
         self.queue.stop().await;
@@ -72,7 +72,7 @@ impl Assembled {
             let _ = timeout(drain_limit, delivered).await;
             let (queued, refused) = self.queue.counts();
             if queued + refused > 0 {
-                kotoba_runtime::error!(
+                tracing::error!(
                     "this node leaves with {queued} undelivered and {refused} refused queued writes; next: keep its data directory"
                 );
             }

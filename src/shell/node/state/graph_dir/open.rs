@@ -81,7 +81,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     for (done, &group) in old.iter().enumerate() {
         if told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
-            kotoba_runtime::info!(
+            tracing::info!(
                 "bringing the graph into this version's order: {done} of {} partitions",
                 old.len()
             );
@@ -93,7 +93,7 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
     }
     if !old.is_empty() {
         store.persist()?;
-        kotoba_runtime::info!(
+        tracing::info!(
             "brought {} partitions into this version's order in {:.1?}",
             old.len(),
             began.elapsed()
@@ -106,18 +106,18 @@ fn reorder(store: &TablesStore) -> Result<(), StoreError> {
 fn convert(old: &Path, tables: &Path, options: &TablesOptions) -> Result<(), StoreError> {
     let began = Instant::now();
     let (about, rows) = FjallStore::open_sound(old)?.into_rows();
-    kotoba_runtime::info!("converting the graph store to this version's format: about {about} rows");
+    tracing::info!("converting the graph store to this version's format: about {about} rows");
     let (mut done, mut told) = (0_usize, began);
     let rows = rows.inspect(|_| {
         done += 1;
         if done.is_multiple_of(1024) && told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
             let percent = (done * 100 / about.max(1)).min(99);
-            kotoba_runtime::info!("converting the graph store: {percent} % of about {about} rows");
+            tracing::info!("converting the graph store: {percent} % of about {about} rows");
         }
     });
     TablesStore::import(tables, options, rows)?;
-    kotoba_runtime::info!("converted the graph store: {done} rows in {:.1?}", began.elapsed());
+    tracing::info!("converted the graph store: {done} rows in {:.1?}", began.elapsed());
     Ok(())
 }
 
@@ -129,7 +129,7 @@ fn set_aside(store: &Path) -> Result<(), StoreError> {
         _ => {}
     }
     fs::rename(store, &kept).map_err(failed("move the damaged store"))?;
-    kotoba_runtime::error!(
+    tracing::error!(
         path = %kept.display(),
         "the graph store is damaged: it is kept there, and this node gets its graph from its log and the other nodes"
     );

@@ -89,7 +89,7 @@ impl Admission {
     pub(crate) fn new(refused: Counter, open: Gauge) -> Self {
         let places = fs::open_files_max().map_or(CONNECTIONS_MAX, |files| (files / 2).min(CONNECTIONS_MAX));
         if places < PLACES_FEW {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "only {places} connections of clients are served: raise the limit of open files (ulimit -n) for more"
             );
         }
@@ -170,7 +170,7 @@ impl Admission {
         let mut said = self.0.said.lock().expect("no holder of this lock panics");
         if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
             *said = Some(Instant::now());
-            kotoba_runtime::warn!("{}", what());
+            tracing::warn!("{}", what());
         }
     }
 }

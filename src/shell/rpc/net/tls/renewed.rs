@@ -79,7 +79,7 @@ impl<T, const FILES: usize> Renewed<T, FILES> {
         }
         if files != state.files {
             state.made = Arc::new((self.make)(&files)?);
-            kotoba_runtime::info!("new connections use the renewed files of {}", files[0].path.display());
+            tracing::info!("new connections use the renewed files of {}", files[0].path.display());
             state.files = files;
         }
         Ok(())

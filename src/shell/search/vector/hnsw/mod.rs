@@ -36,7 +36,7 @@ pub(super) trait Hnsw: Debug + Send + Sync {
 
 #[cfg(not(all(feature = "hnsw", not(madsim))))]
 pub(super) fn create(_: usize, _: kotoba_query::Similarity) -> io::Result<Option<std::sync::Arc<dyn Hnsw>>> {
-    kotoba_runtime::info!(
+    tracing::info!(
         "this program was built without the feature hnsw, so an approximate index is searched exactly"
     );
     Ok(None)

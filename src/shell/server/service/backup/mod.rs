@@ -54,7 +54,7 @@ impl Services {
             && stated < Some(FeatureLevel::COMMIT_IDS)
             && router.handle.shared.directory().iter().next().is_some()
         {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "a backup has only the database {}; next: save each other one with `backup --database`",
                 router.handle.database.name
             );

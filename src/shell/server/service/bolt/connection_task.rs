@@ -297,7 +297,7 @@ impl ConnectionTask {
     fn receive(&mut self, bytes: &[u8]) {
         self.heard = Instant::now();
         if let Err(error) = self.connection.receive(bytes) {
-            kotoba_runtime::debug!("a connection to the port for Bolt ends: {error}");
+            tracing::debug!("a connection to the port for Bolt ends: {error}");
         }
         self.charge_input();
         if self.lacks_tls && self.connection.version().is_some() {
@@ -467,7 +467,7 @@ impl ConnectionTask {
                 self.socket.flush().await
             };
             timeout(BOLT_STALL_MAX, writing).await.inspect_err(|_| {
-                kotoba_runtime::warn!(
+                tracing::warn!(
                     "a driver has not read its answers for {BOLT_STALL_MAX:?}: its connection is closed"
                 );
             })??;

@@ -153,7 +153,7 @@ impl BoltListener {
 
     /// Serves every connection until `closing` is set, then lets them flush their replies.
     pub(crate) async fn serve(mut self, services: Services, open: Gauge, mut closing: watch::Receiver<bool>) {
-        kotoba_runtime::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
+        tracing::info!(tls = self.tls.is_some(), "Bolt is served at {}", self.local);
         let places_max = fs::open_files_max().map_or(usize::MAX, share_of).clamp(1, BOLT_CONNECTIONS_MAX);
         let places = Arc::new(Semaphore::new(places_max));
         let mut incoming = select_all(self.listeners.into_iter().map(TcpListenerStream::new));
@@ -228,11 +228,11 @@ fn share_of(files: usize) -> usize {
 async fn widen(wide: SocketAddr, local: SocketAddr) -> Option<TcpListener> {
     match bind(wide).await {
         Ok((listener, _)) => {
-            kotoba_runtime::info!("there are users: Bolt is served at {wide} too");
+            tracing::info!("there are users: Bolt is served at {wide} too");
             Some(listener)
         }
         Err(error) => {
-            kotoba_runtime::warn!(
+            tracing::warn!(
                 "Bolt is not served to other machines: {error}; next: restart with --bolt-address"
             );
             TcpListener::bind(local).await.ok()

@@ -67,7 +67,7 @@ async fn scan(routers: &[Arc<Router>]) -> Option<Usage> {
                 sleep(4 * step.elapsed()).await;
             }
             let usage = usage.inspect_err(|error| {
-                kotoba_runtime::debug!("the history of partition {} was not measured: {error}", partition.0);
+                tracing::debug!("the history of partition {} was not measured: {error}", partition.0);
             });
             if let Some(usage) = usage.ok().filter(|_| !router.handle.commands.is_closed())? {
                 break usage;
