@@ -1,4 +1,4 @@
-# From the root of the repository: docker build -f deploy/Dockerfile -t kotoba-cluster:0.2.1 .
+# From the root of the repository: docker build -f deploy/Dockerfile -t kotoba-cluster:0.3.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .

@@ -2,7 +2,7 @@
 name: kotoba
 
 x-node: &node
-  image: ${KOTOBA_IMAGE:-kotoba-cluster:0.2.1}
+  image: ${KOTOBA_IMAGE:-kotoba-cluster:0.3.0}
   environment:
     KOTOBA_PEERS: node1:8080,node2:8080,node3:8080
     KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687

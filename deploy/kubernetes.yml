@@ -76,7 +76,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: updater
-          image: "kotoba-cluster:0.2.1"
+          image: "kotoba-cluster:0.3.0"
           imagePullPolicy: IfNotPresent
           command:
             - sh
@@ -186,7 +186,7 @@ spec:
             matchLabels: {app: "kotoba"}
       containers:
         - name: node
-          image: "kotoba-cluster:0.2.1"
+          image: "kotoba-cluster:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - --node-id=$(POD)

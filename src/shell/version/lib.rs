@@ -10,7 +10,7 @@ const DIRECTORY: &str = env!("CARGO_MANIFEST_DIR");
 /// `git archive` replaces this file's placeholder by the commit.
 const ARCHIVED: &str = include_str!("commit");
 
-/// Expands to a string such as `0.2.1 (1a2b3c4d)`. The commit is `unknown` outside of a checkout or a source package.
+/// Expands to a string such as `0.3.0 (1a2b3c4d)`. The commit is `unknown` outside of a checkout or a source package.
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {
     let (commit, reflog) = match ARCHIVED.starts_with('$') {
