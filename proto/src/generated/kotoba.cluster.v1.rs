@@ -2014,13 +2014,13 @@ impl NodeRole {
 #[repr(i32)]
 pub enum MemberRole {
     /// It takes its share of the partitions; its replicas vote.
-    Vote = 0,
+    Voter = 0,
     /// It holds a copy of every partition, for reads.
-    Learn = 1,
+    Learner = 1,
     /// It holds no partition and stays a member.
-    Rest = 2,
+    Drained = 2,
     /// It holds no partition, and leaves as soon as that is so.
-    Leave = 3,
+    Leaving = 3,
 }
 impl MemberRole {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2029,19 +2029,19 @@ impl MemberRole {
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::Vote => "VOTE",
-            Self::Learn => "LEARN",
-            Self::Rest => "REST",
-            Self::Leave => "LEAVE",
+            Self::Voter => "MEMBER_ROLE_VOTER",
+            Self::Learner => "MEMBER_ROLE_LEARNER",
+            Self::Drained => "MEMBER_ROLE_DRAINED",
+            Self::Leaving => "MEMBER_ROLE_LEAVING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "VOTE" => Some(Self::Vote),
-            "LEARN" => Some(Self::Learn),
-            "REST" => Some(Self::Rest),
-            "LEAVE" => Some(Self::Leave),
+            "MEMBER_ROLE_VOTER" => Some(Self::Voter),
+            "MEMBER_ROLE_LEARNER" => Some(Self::Learner),
+            "MEMBER_ROLE_DRAINED" => Some(Self::Drained),
+            "MEMBER_ROLE_LEAVING" => Some(Self::Leaving),
             _ => None,
         }
     }

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 
-use kotoba_placement::GroupIdExt as _;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use serde_json::Value as Json;
 

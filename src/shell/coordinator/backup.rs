@@ -5,7 +5,6 @@ use std::sync::{Arc, atomic::Ordering};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kotoba_base::level::FeatureLevel;
-use kotoba_consensus::{self};
 use kotoba_db_cluster_proto::v1;
 use kotoba_graph::mvcc::{Filter, ReadOp};
 use kotoba_isolation::{

@@ -69,7 +69,7 @@ impl Replica {
         let Some(limbo) = self.inherited_lease(now) else { return false };
         match reader {
             _ if limbo.first > limbo.last || mutant!(InheritedLeaseIgnoresLimbo) => {
-                self.tell_reader(reader, index)
+                self.tell_reader(reader, index);
             }
             Reader::Here(read) => self.outputs.push_back(Output::ReadInherited { read, index, limbo }),
             // It may lack the entries in limbo.

@@ -40,7 +40,7 @@ impl Checkpoints<'_> {
             match SnapshotFile::open(self.disk, name, self.cluster) {
                 // A received snapshot whose installation was not logged may lie beyond the log.
                 Ok(file) if self.log.index.holds(file.position) || mutant!(UnloggedSnapshotRestored) => {
-                    candidates.push(file)
+                    candidates.push(file);
                 }
                 Ok(_) | Err(DiskError::NotFound) => {}
                 Err(error) => unreadable.push((name, error)),

@@ -123,7 +123,7 @@ impl Databases {
                 }
                 Ok(None) => return Ok(()),
                 Err(error) => {
-                    tracing::warn!("the replacement by database {successor} is postponed: {}", error.what())
+                    tracing::warn!("the replacement by database {successor} is postponed: {}", error.what());
                 }
             }
             sleep(FREEZE_INTERVAL).await;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use data_encoding::BASE32_NOPAD;
 use futures_util::future::BoxFuture;
-use kotoba_consensus::{self};
 use kotoba_graph::history::{FeedPosition, Unreadable};
 use kotoba_placement::TimeAnchors;
 use kotoba_query::{DateTime, Value, Zone, excerpt, show, temporal};

@@ -151,7 +151,7 @@ impl TransactionManager {
             match done {
                 Err(error) if error.code == CONFLICT && has_time => {}
                 Err(error) if mutant!(UnknownCommitRetried) && error.code == UNKNOWN_OUTCOME && has_time => {
-                    activity.reopen()
+                    activity.reopen();
                 }
                 done => return Ok((Rows::Buffered(done?), self.freshness_of_commit(activity))),
             }

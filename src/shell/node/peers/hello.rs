@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::PeerId;
 use kotoba_db_cluster_proto::v1;
-use kotoba_placement::{ClusterId, GenesisMember, GroupIdExt as _, Incarnation, MemberStatus, NodeId};
+use kotoba_placement::{ClusterId, GenesisMember, Incarnation, MemberStatus, NodeId};
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 use thiserror::Error;
 use tonic::{Code, Status, metadata::MetadataValue};
