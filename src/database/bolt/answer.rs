@@ -1,57 +1,57 @@
-//! What clients are told about requests that worked.
+//! The responses to successful requests.
 
 use std::{sync::Arc, time::Duration};
 
 use kotoba_query::{Notification, Summary};
 
-/// What a request that worked is answered with.
+/// The payload of a SUCCESS message.
 #[derive(Clone, Copy, Debug)]
 pub enum Success<'a> {
-    /// There is nothing to tell: to [`LogOn`](super::Request::LogOn), [`Begin`](super::Request::Begin),
-    /// [`Rollback`](super::Request::Rollback) and [`Reset`](super::Request::Reset).
+    /// No metadata: for [`LogOn`](super::Request::LogOn), [`Begin`](super::Request::Begin), [`Rollback`](super::Request::Rollback) and
+    /// [`Reset`](super::Request::Reset).
     Done,
-    /// To [`Route`](super::Request::Route).
+    /// For [`Route`](super::Request::Route).
     Route(&'a RoutingTable),
-    /// To [`Run`](super::Request::Run): the result is open.
+    /// For [`Run`](super::Request::Run): the result is open.
     Open {
         /// The names of its columns.
         columns: &'a [Arc<str>],
-        /// How long it took until rows could be had.
+        /// The time until the first row was available.
         took: Duration,
     },
-    /// To [`Pull`](super::Request::Pull) and [`Discard`](super::Request::Discard): there are more rows.
+    /// For [`Pull`](super::Request::Pull) and [`Discard`](super::Request::Discard): there are more rows.
     More,
-    /// To those as well: there are no more, and the result is closed.
+    /// For the same requests: no rows are left, and the result is closed.
     End {
-        /// What the statement did.
+        /// The statement's summary.
         summary: &'a Summary,
-        /// How long it took to send all rows.
+        /// The time to send all rows.
         took: Duration,
-        /// In which database.
+        /// The database's name.
         database: &'a str,
-        /// Names the state of the database that the statement left, where it was a transaction by itself.
+        /// The bookmark of an auto-commit statement.
         bookmark: Option<&'a str>,
-        /// What the client's developers should know.
+        /// Warnings and hints about the statement.
         notifications: &'a [Notification],
     },
-    /// To [`Commit`](super::Request::Commit).
+    /// For [`Commit`](super::Request::Commit).
     Committed {
-        /// Names the state of the database that the transaction left.
+        /// The bookmark of the commit.
         bookmark: Option<&'a str>,
     },
 }
 
-/// Where a cluster's nodes are, as `host:port`. A node may have every role. Clients refuse a table without routers or readers.
+/// The addresses of a cluster's nodes, as `host:port`. A node may have every role. Clients refuse a table without routers or readers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoutingTable {
-    /// How long clients may use it. They count in seconds.
+    /// The time to live, which is sent in seconds.
     pub lifetime: Duration,
-    /// Which database it is for. Empty: the table names none.
+    /// The database's name. Empty: it is omitted.
     pub database: Arc<str>,
-    /// Who has such tables.
+    /// The nodes that serve routing tables.
     pub routers: Vec<Arc<str>>,
-    /// Who answers transactions that only read.
+    /// The nodes for read-only transactions.
     pub readers: Vec<Arc<str>>,
-    /// Who takes the others.
+    /// The nodes for write transactions.
     pub writers: Vec<Arc<str>>,
 }

@@ -1,28 +1,26 @@
-//! Messages in parts: each part has its length in front, and an empty one ends the message.
+//! Message framing: a message is a sequence of length-prefixed chunks, ended by an empty one.
 
 use bytes::{Bytes, BytesMut};
 use kotoba_query::Failure;
 
-/// Bytes of the length in front of a part.
+/// The size of a chunk's length prefix.
 const HEADER_BYTES: usize = 2;
 /// A larger output buffer is not kept for reuse.
 const KEPT_BYTES_MAX: usize = 1 << 20;
-/// The longest part.
 const CHUNK_BYTES_MAX: usize = u16::MAX as usize;
 
-/// A message as it came.
+/// A received message, before decoding.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Received {
-    /// All of it.
     Whole(Vec<u8>),
-    /// It is longer than allowed, and what is still to come of it will be skipped.
+    /// The message exceeds the limit, and the rest will be skipped.
     TooLong,
     /// The embedder has refused it, and the rest will be skipped.
     Refused(Failure),
 }
 
 impl Received {
-    /// What kind of message it is.
+    /// The message's type.
     pub(super) fn tag(&self) -> Option<u8> {
         match self {
             Self::Whole(message) => message.get(1).copied(),
@@ -38,20 +36,20 @@ impl Received {
     }
 }
 
-/// Puts the parts of messages together again.
+/// Reassembles messages from chunks.
 #[derive(Debug, Default)]
 pub(super) struct Dechunker {
-    /// The first byte of a length whose second one is still to come.
+    /// The first byte of an incomplete length prefix.
     half_length: Option<u8>,
-    /// What is still to come of the part that has begun.
+    /// The remaining bytes of the current chunk.
     chunk_left: usize,
     message: Vec<u8>,
-    /// The message is too long, and that has been told.
+    /// The rest of the current message is being skipped.
     is_skipping: bool,
 }
 
 impl Dechunker {
-    /// Takes bytes off the front until a message is whole. `None`: all are taken, and it is not.
+    /// Consumes bytes until a message is complete. `None`: more input is needed.
     pub(super) fn next(&mut self, bytes: &mut &[u8], message_bytes_max: usize) -> Option<Received> {
         while !bytes.is_empty() {
             if self.chunk_left > 0 {
@@ -67,7 +65,7 @@ impl Dechunker {
                 }
                 self.message.extend_from_slice(chunk);
             } else if self.length_is_zero(bytes) {
-                // An end without a message keeps the connection alive, and says nothing.
+                // An empty message is a keep-alive (NOOP).
                 if !std::mem::take(&mut self.is_skipping) && !self.message.is_empty() {
                     return Some(Received::Whole(std::mem::take(&mut self.message)));
                 }
@@ -91,7 +89,7 @@ impl Dechunker {
         self.half_length.is_some() || self.chunk_left > 0 || !self.message.is_empty() || self.is_skipping
     }
 
-    /// Takes a byte of the next part's length. Whether that is known now, and zero.
+    /// Consumes a byte of a length prefix. Returns whether the prefix is complete and zero.
     fn length_is_zero(&mut self, bytes: &mut &[u8]) -> bool {
         let Some((&byte, rest)) = bytes.split_first() else { return false };
         *bytes = rest;
@@ -104,31 +102,30 @@ impl Dechunker {
     }
 }
 
-/// Messages on their way out, many in one buffer. They are written into it in parts from the start, so nothing is moved.
+/// The output buffer. Messages are chunked as they are written, so no bytes are moved.
 #[derive(Debug, Default)]
 pub(super) struct Chunker {
     buffer: BytesMut,
-    /// Where the length of the part that is being written stands.
+    /// The offset of the current chunk's length prefix.
     chunk: usize,
 }
 
 impl Chunker {
-    /// Bytes that wait to be taken.
     pub(super) fn len(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Takes what was written, and keeps the memory behind it for what follows.
+    /// Takes the output, and keeps the spare capacity for reuse.
     pub(super) fn take(&mut self) -> Bytes {
         if self.buffer.len() > KEPT_BYTES_MAX { self.take_all() } else { self.buffer.split().freeze() }
     }
 
-    /// Takes what was written, and keeps nothing.
+    /// Takes the output and the whole buffer.
     pub(super) fn take_all(&mut self) -> Bytes {
         std::mem::take(&mut self.buffer).freeze()
     }
 
-    /// Writes bytes that are no part of a message.
+    /// Writes bytes outside any message.
     pub(super) fn put_raw(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
@@ -152,7 +149,7 @@ impl Chunker {
         }
     }
 
-    /// Writes a byte that [`Self::set_byte`] is given the place of.
+    /// Writes a byte, and returns its offset for [`Self::set_byte`].
     pub(super) fn put_byte(&mut self, byte: u8) -> usize {
         self.put(&[byte]);
         self.buffer.len() - 1
@@ -183,7 +180,7 @@ impl Chunker {
 
     fn end_chunk(&mut self) {
         let length = self.buffer.len() - self.chunk - HEADER_BYTES;
-        let length = u16::try_from(length).expect("a part is ended before it is too long");
+        let length = u16::try_from(length).expect("a chunk is ended before it is too long");
         self.buffer[self.chunk..self.chunk + HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
     }
 }
@@ -217,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_leaves_in_parts_and_arrives_whole() {
+    fn a_long_message_is_chunked_and_reassembled() {
         for length in [0, 1, 65_534, 65_535, 65_536, 131_070, 131_071, 200_000] {
             let message: Vec<u8> = (0..length).map(|at: u32| at.to_le_bytes()[0]).collect();
             for piece in [1_000, 65_535, 100_000] {

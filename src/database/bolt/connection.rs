@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its last.
+//! The server's side of a connection.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,47 +14,47 @@ use super::{
     metadata::{Entries, entries},
     pack::{Dialect, Packer},
     request::{Client, Request},
-    state::{Asked, State, Step},
+    state::{Pending, State, Step},
     tag,
     unpack::{Unpacker, invalid},
     version::Version,
-    waiting::Waiting,
+    waiting::MessageQueue,
 };
 
-/// What a connection is to know from the start.
+/// The configuration of a connection.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The server's name and version. Java's driver refuses one that does not begin with `Neo4j/`.
     pub server: Arc<str>,
-    /// Tells the connection apart from others in logs, the client's too.
+    /// Identifies the connection in the server's and the client's logs.
     pub connection_id: Arc<str>,
-    /// After how much silence the client is to give the connection up, in whole seconds. [`Connection::keep_alive`] has to
-    /// come more often while a request takes its time.
+    /// The receive timeout that the client is told to use, in whole seconds. During a long request, call [`Connection::keep_alive`] more
+    /// often than this.
     pub silence_max: Option<Duration>,
-    /// Appends to a text what `elementId()` tells of a node's or relationship's name.
+    /// Appends the `elementId()` of a node's or relationship's identity to a string.
     pub element_id: fn(&[u8; 32], &mut String),
-    /// What the client may make the connection hold.
+    /// The memory limits.
     pub limits: Limits,
 }
 
-/// The server's side of one connection. See the head of [this module](super).
+/// The server's side of one connection. See the [module documentation](super).
 #[derive(Debug)]
 pub struct Connection {
     settings: Settings,
     routed_silence_max: Option<Duration>,
     state: State,
-    /// How values look, once the version is agreed on.
+    /// The value encoding, once the version is negotiated.
     dialect: Option<Dialect>,
     client: Client,
     routing_context: Arc<Map>,
-    /// It has proved once who it is.
-    is_known: bool,
+    /// The client has authenticated at least once.
+    has_authenticated: bool,
     dechunker: Dechunker,
-    waiting: Waiting,
-    /// What the embedder was asked, and has not answered.
-    asked: Option<Asked>,
+    waiting: MessageQueue,
+    /// The request that the embedder has not answered yet.
+    pending: Option<Pending>,
     output: Chunker,
-    /// Memory for names of elements.
+    /// A scratch buffer for element ids.
     text: String,
 }
 
@@ -64,14 +64,14 @@ impl Connection {
         Self {
             routed_silence_max: settings.silence_max,
             settings,
-            state: State::Greeting(Handshake::default()),
+            state: State::Handshake(Handshake::default()),
             dialect: None,
             client: Client::default(),
             routing_context: Arc::default(),
-            is_known: false,
+            has_authenticated: false,
             dechunker: Dechunker::default(),
-            waiting: Waiting::default(),
-            asked: None,
+            waiting: MessageQueue::default(),
+            pending: None,
             output: Chunker::default(),
             text: String::new(),
         }
@@ -83,9 +83,9 @@ impl Connection {
         self.routed_silence_max = Some(silence_max);
     }
 
-    /// Takes what the client has sent. After an error the connection [is closed](Self::is_closed).
+    /// Consumes bytes from the client. After an error the connection [is closed](Self::is_closed).
     pub fn receive(&mut self, mut bytes: &[u8]) -> Result<(), ProtocolError> {
-        if let State::Greeting(handshake) = &mut self.state {
+        if let State::Handshake(handshake) = &mut self.state {
             match handshake.next(&mut bytes) {
                 Ok(None) => return Ok(()),
                 Ok(Some(version)) => {
@@ -109,8 +109,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether to read on from the client. Without room wait until requests are answered; what it sends then waits on its own
-    /// side.
+    /// Whether to read more from the client. If not, wait until requests are answered, which applies backpressure.
     pub fn has_room(&self) -> bool {
         self.waiting.has_room(self.settings.limits.waiting_max, self.message_bytes_max())
     }
@@ -120,7 +119,7 @@ impl Connection {
         self.waiting.bytes()
     }
 
-    /// The same, with the message that is still arriving.
+    /// Like [`Connection::waiting_bytes`], including an incomplete message.
     pub fn input_bytes(&self) -> usize {
         self.waiting.bytes() + self.dechunker.len()
     }
@@ -133,13 +132,13 @@ impl Connection {
         }
     }
 
-    /// The next request, once the last one is answered. Only [`Request::Reset`] comes before that, and then the last one must
-    /// not be answered any more.
+    /// The next request, once the last one is answered. Only [`Request::Reset`] comes earlier; it cancels the last request, which must not
+    /// be answered.
     pub fn poll_request(&mut self) -> Option<Request> {
-        if self.waiting.has_urgent_reset() && self.state.is_logged_on() && self.asked != Some(Asked::Reset) {
+        if self.waiting.has_urgent_reset() && self.state.is_logged_on() && self.pending != Some(Pending::Reset) {
             return Some(self.interrupt());
         }
-        while self.asked.is_none() && !self.is_closed() {
+        while self.pending.is_none() && !self.is_closed() {
             let received = self.waiting.pop()?;
             match self.take(received) {
                 Ok(None) => {}
@@ -162,38 +161,38 @@ impl Connection {
         self.record_with_ids(values, &NumericIds::default());
     }
 
-    /// The same, where the graph assigns numeric ids of its own.
+    /// Like [`Connection::record`], for a graph that assigns its own numeric ids.
     #[doc(hidden)]
     pub fn record_with_ids(&mut self, values: &[Value], ids: &NumericIds) {
-        assert!(matches!(self.asked, Some(Asked::Pull(_))), "a row that nobody has asked for");
+        assert!(matches!(self.pending, Some(Pending::Pull(_))), "a row needs a pending PULL");
         self.write(tag::RECORD, |packer| {
             let Packer { dialect, element_id, .. } = *packer;
             Packer { output: packer.output, dialect, element_id, ids, text: packer.text }.values(values);
         });
     }
 
-    /// Answers the last request: it worked.
+    /// Answers the last request with SUCCESS.
     ///
     /// # Panics
     ///
-    /// If there is none, or this is the answer to another kind of request.
+    /// If no request is pending, or the response does not match its kind.
     pub fn success(&mut self, success: Success<'_>) {
-        let asked = self.asked.take().expect("there is a request to be answered");
+        let pending = self.pending.take().expect("there is a request to be answered");
         let is_hello = matches!(self.state, State::New);
-        self.state.succeed(asked, &success);
-        self.is_known = true;
+        self.state.succeed(pending, &success);
+        self.has_authenticated = true;
         if is_hello {
-            return self.welcome();
+            return self.write_hello_success();
         }
-        let is_one_of_many = matches!(self.state, State::Transaction(_));
+        let is_in_transaction = matches!(self.state, State::Transaction(_));
         self.write_success(|metadata| match success {
             Success::Done => {}
             Success::Route(table) => metadata.routing_table(table),
             Success::Open { columns, took } => {
                 metadata.texts("fields", columns);
                 metadata.milliseconds("t_first", took);
-                if let Asked::Run(result) = asked
-                    && is_one_of_many
+                if let Pending::Run(result) = pending
+                    && is_in_transaction
                 {
                     metadata.count("qid", result.0);
                 }
@@ -210,15 +209,15 @@ impl Connection {
         });
     }
 
-    /// Answers the last request: it did not work. Clients decide by the code whether to try again. A transaction that was open
-    /// is over. If the client was to log on, or to be reset, the connection [is closed](Self::is_closed).
+    /// Answers the last request with FAILURE, which ends any open transaction. Clients decide by the code whether to retry. After a failed
+    /// logon or reset the connection [is closed](Self::is_closed).
     ///
     /// # Panics
     ///
     /// If there is no request.
     pub fn failure(&mut self, code: &'static str, message: &str) {
-        let asked = self.asked.take().expect("there is a request to be answered");
-        if let Asked::Reset = asked {
+        let pending = self.pending.take().expect("there is a request to be answered");
+        if let Pending::Reset = pending {
             self.state = State::Closed;
         } else {
             self.state.fail();
@@ -226,31 +225,30 @@ impl Connection {
         self.write_failure(code, message);
     }
 
-    /// Ends the connection at any moment, and tells the client why if it speaks Bolt. What it has asked must not be answered
-    /// any more.
+    /// Closes the connection at any time, with a FAILURE if the handshake is complete. A pending request must not be answered.
     pub fn dismiss(&mut self, code: &'static str, message: &str) {
         if self.dialect.is_some() && !self.is_closed() {
             self.write_failure(code, message);
         }
-        (self.state, self.asked) = (State::Closed, None);
+        (self.state, self.pending) = (State::Closed, None);
     }
 
-    /// Tells the client that the server is still there.
+    /// Sends a keep-alive (NOOP).
     pub fn keep_alive(&mut self) {
-        if !matches!(self.state, State::Greeting(_) | State::Closed) {
+        if !matches!(self.state, State::Handshake(_) | State::Closed) {
             self.output.put_raw(&[0, 0]);
         }
     }
 
-    /// Bytes that wait to be sent. Rows may come while there are few.
+    /// The size of the buffered output. Add rows only while it is small.
     pub fn output_bytes(&self) -> usize {
         self.output.len()
     }
 
-    /// Takes what is to be sent.
+    /// Takes the buffered output.
     pub fn take_output(&mut self) -> Bytes {
         // Most connections are idle most of the time, and hold no memory then.
-        if self.asked.is_some() { self.output.take() } else { self.output.take_all() }
+        if self.pending.is_some() { self.output.take() } else { self.output.take_all() }
     }
 
     /// Whether to close the connection, as soon as all output is sent.
@@ -258,7 +256,7 @@ impl Connection {
         matches!(self.state, State::Closed)
     }
 
-    /// Whether the client has logged on, and not off again.
+    /// Whether the client is authenticated.
     pub fn is_logged_on(&self) -> bool {
         self.state.is_logged_on()
     }
@@ -274,12 +272,12 @@ impl Connection {
         &self.routing_context
     }
 
-    /// What the client says of itself, once it has.
+    /// The client's metadata from HELLO.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Which version both sides speak, once that is agreed on.
+    /// The negotiated version, after the handshake.
     pub fn version(&self) -> Option<Version> {
         self.dialect.map(|dialect| dialect.version)
     }
@@ -290,12 +288,12 @@ impl Connection {
 
     fn message_bytes_max(&self) -> usize {
         let limits = &self.settings.limits;
-        if self.is_known { limits.message_bytes_max } else { limits.stranger_bytes_max }
+        if self.has_authenticated { limits.message_bytes_max } else { limits.stranger_bytes_max }
     }
 
-    /// Ignores all that a client no longer wants to know.
+    /// Handles a RESET early: the requests before it are answered with IGNORED.
     fn interrupt(&mut self) -> Request {
-        if self.asked.replace(Asked::Reset).is_some() {
+        if self.pending.replace(Pending::Reset).is_some() {
             self.write_ignored();
         }
         while let Some(received) = self.waiting.pop() {
@@ -303,7 +301,7 @@ impl Connection {
                 break;
             }
             if received.tag() == Some(tag::RESET) {
-                // Another one follows, and does the work. Clients take no other answer than this.
+                // A later RESET does the work. Clients accept only SUCCESS for this one.
                 self.write_success(|_| {});
             } else {
                 self.write_ignored();
@@ -312,7 +310,7 @@ impl Connection {
         Request::Reset
     }
 
-    /// Looks into the next message. `None`: it is answered already.
+    /// Decodes and handles a message. `None`: it is answered already.
     fn take(&mut self, received: Received) -> Result<Option<Request>, Failure> {
         if matches!(self.state, State::Failed) && !matches!(received.tag(), Some(tag::GOODBYE | tag::RESET)) {
             self.write_ignored();
@@ -328,40 +326,40 @@ impl Connection {
             )));
         };
         let mut limits = self.settings.limits;
-        if !self.is_known {
+        if !self.has_authenticated {
             limits.value_bytes_max = limits.value_bytes_max.min(4 * limits.stranger_bytes_max);
         }
         let dialect = self.dialect();
         let unpacker = Unpacker::new(&message, dialect, &limits);
         let message = Message::read(unpacker, dialect.version, &self.client.notifications)?;
         match self.state.take(message, limits.results_max)? {
-            Step::Ask(asked, request) => {
-                self.asked = Some(asked);
+            Step::Dispatch(pending, request) => {
+                self.pending = Some(pending);
                 return Ok(Some(request));
             }
-            Step::Meet(hello) => return Ok(self.meet(hello)),
-            Step::Agree => self.write_success(|_| {}),
+            Step::Hello(hello) => return Ok(self.on_hello(hello)),
+            Step::Acknowledge => self.write_success(|_| {}),
             Step::Close => {}
         }
         Ok(None)
     }
 
-    fn meet(&mut self, hello: Hello) -> Option<Request> {
+    fn on_hello(&mut self, hello: Hello) -> Option<Request> {
         (self.client, self.routing_context) = (hello.client, Arc::new(hello.routing_context));
         if hello.wants_utc {
             self.dialect = Some(Dialect { has_utc: true, ..self.dialect() });
         }
         if let Some(credentials) = hello.credentials {
-            self.asked = Some(Asked::LogOn);
+            self.pending = Some(Pending::LogOn);
             return Some(Request::LogOn(credentials));
         }
         self.state = State::LoggedOff;
-        self.welcome();
+        self.write_hello_success();
         None
     }
 
     /// Answers HELLO.
-    fn welcome(&mut self) {
+    fn write_hello_success(&mut self) {
         let Settings { server, connection_id, silence_max, .. } = self.settings.clone();
         let silence_max = if self.client.is_routed { self.routed_silence_max } else { silence_max };
         let has_utc_patch = self.dialect() != Dialect::of(self.dialect().version);
@@ -383,7 +381,7 @@ impl Connection {
         self.write(tag::SUCCESS, |packer| entries(packer.output, metadata));
     }
 
-    /// From Bolt 5.7 on the names are others.
+    /// Bolt 5.7 changes these keys.
     fn write_failure(&mut self, code: &'static str, message: &str) {
         self.write(tag::FAILURE, |packer| {
             entries(packer.output, |metadata| {

@@ -1,9 +1,9 @@
-//! The first bytes of a connection: which version both sides speak, if it is Bolt at all.
+//! The handshake, which detects Bolt and negotiates the version.
 
 use super::version::{MAGIC, OFFERS_BYTES, Version};
 
-const GREETING_BYTES: usize = MAGIC.len() + OFFERS_BYTES;
-/// How requests begin that belong to another port.
+const HANDSHAKE_BYTES: usize = MAGIC.len() + OFFERS_BYTES;
+/// The first bytes of HTTP requests that were sent to the wrong port.
 const HTTP_METHODS: [&[u8; 4]; 10] =
     [b"GET ", b"HEAD", b"POST", b"PUT ", b"PATC", b"DELE", b"OPTI", b"CONN", b"TRAC", b"PRI "];
 const HTTP_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
@@ -13,11 +13,10 @@ const HTTP_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     \r\n\
     This port speaks Bolt. Connect a Neo4j driver to it, with bolt:// or neo4j://";
 
-/// Why a connection has ended before it began. Send what [`Connection::take_output`](super::Connection::take_output) has, and
-/// close it.
+/// Why the handshake failed. Send the output of [`Connection::take_output`](super::Connection::take_output), and close the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// The client speaks HTTP. It is told so.
+    /// The client speaks HTTP, and gets an HTTP error.
     #[error("the client speaks HTTP, and this port Bolt")]
     Http,
     /// The client begins with TLS.
@@ -32,7 +31,7 @@ pub enum ProtocolError {
 }
 
 impl ProtocolError {
-    /// What the client is told.
+    /// The bytes that are sent before closing.
     pub(super) fn answer(self) -> &'static [u8] {
         match self {
             Self::Http => HTTP_ANSWER,
@@ -45,14 +44,14 @@ impl ProtocolError {
 /// The bytes of the handshake that have arrived.
 #[derive(Debug, Default)]
 pub(super) struct Handshake {
-    bytes: [u8; GREETING_BYTES],
+    bytes: [u8; HANDSHAKE_BYTES],
     length: usize,
 }
 
 impl Handshake {
-    /// Takes bytes off the front until the handshake is whole. `None`: all are taken, and it is not.
+    /// Consumes bytes until the handshake is complete. `None`: more input is needed.
     pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<Version>, ProtocolError> {
-        let (taken, rest) = bytes.split_at(bytes.len().min(GREETING_BYTES - self.length));
+        let (taken, rest) = bytes.split_at(bytes.len().min(HANDSHAKE_BYTES - self.length));
         *bytes = rest;
         self.bytes[self.length..self.length + taken.len()].copy_from_slice(taken);
         self.length += taken.len();
@@ -64,11 +63,11 @@ impl Handshake {
                 _ => ProtocolError::NotBolt,
             });
         }
-        if self.length < GREETING_BYTES {
+        if self.length < HANDSHAKE_BYTES {
             return Ok(None);
         }
         let offers = offers.try_into().expect("the rest of a handshake are offers");
-        Version::agreed(offers).map(Some).ok_or(ProtocolError::NoCommonVersion)
+        Version::negotiate(offers).map(Some).ok_or(ProtocolError::NoCommonVersion)
     }
 }
 
@@ -87,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_speaks_something_else_is_told_apart() {
+    fn other_protocols_are_detected() {
         let bolt = [0x60, 0x60, 0xB0, 0x17, 0, 0, 4, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         let old = [0x60, 0x60, 0xB0, 0x17, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         let cases: [(&[u8], _); 8] = [
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_http_is_as_long_as_it_says() {
+    fn the_http_response_has_the_right_content_length() {
         let answer = std::str::from_utf8(HTTP_ANSWER).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{}", body.len());

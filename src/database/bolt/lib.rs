@@ -1,8 +1,8 @@
 //! Bolt, the protocol of Neo4j's drivers: the server's side of one connection, as a pure state machine. It must not do I/O or
 //! run a statement.
 //!
-//! Bytes and answers go in, requests and bytes come out; there is no socket, clock, thread or randomness inside. It speaks
-//! versions 4.4 and 5.0 to 5.4, of which every driver in use knows one.
+//! Bytes and responses go in, requests and bytes come out; there is no socket, clock, thread or randomness inside. It supports versions 4.4
+//! and 5.0 to 5.4, and every current driver knows one of them.
 //!
 //! # The contract
 //!
@@ -11,34 +11,32 @@
 //!
 //! # The loop of an embedder
 //!
-//! 1. Start: [`Connection::new`] when a client has connected.
-//! 2. [`Connection::poll_request`], and begin what is asked.
-//! 3. When it is done, answer with [`Connection::success`] or [`Connection::failure`], and go to 2. [`Request::Pull`] wants
-//!    rows before that: [`Connection::record`] them while [`Connection::output_bytes`] are few, and send what there is in
-//!    between.
-//! 4. If nothing is asked, or it takes its time: send [`Connection::take_output`]. Then close the connection if it [is
-//!    closed](Connection::is_closed).
-//! 5. Wait for an answer of your own, or for bytes while there [is room](Connection::has_room). [`Connection::receive`]
-//!    them, and go to 2. When the client has closed its side, stop what it has asked for and roll back.
+//! 1. Call [`Connection::new`] when a client has connected.
+//! 2. Call [`Connection::poll_request`], and start the request.
+//! 3. When it is done, answer with [`Connection::success`] or [`Connection::failure`], and go to 2. For [`Request::Pull`], first
+//!    [`Connection::record`] rows while [`Connection::output_bytes`] is small, and send the output in between.
+//! 4. If there is no request, or it is slow, send [`Connection::take_output`]. Then close the socket if the connection
+//!    [is closed](Connection::is_closed).
+//! 5. Wait for the request to finish, or for bytes while there [is room](Connection::has_room). [`Connection::receive`] them, and
+//!    go to 2. When the client has closed its side, cancel its request and roll back.
 //!
-//! Clients send several messages in one go, without waiting for answers; each is asked for when its turn comes. After a
-//! failure all others up to the client's RESET are ignored.
+//! Clients pipeline messages, which become requests in order. After a failure, all messages up to the client's RESET are ignored.
 //!
-//! TLS is the embedder's business, and so is time: it [dismisses](Connection::dismiss) a client that takes too long to [log
+//! The embedder handles TLS and timeouts: it [dismisses](Connection::dismiss) a client that takes too long to [log
 //! on](Connection::is_logged_on) or to [end a message](Connection::is_within_message).
 //!
 //! # Where to read
 //!
 //! | file | subject |
 //! |---|---|
-//! | `connection` | what goes in and out |
-//! | `state` | what may be asked when |
-//! | `handshake`, `version` | the first bytes |
-//! | `chunks`, `waiting` | messages on the wire, and those that wait |
-//! | `message`, `request` | what clients send, and what of it is asked |
-//! | `answer`, `metadata` | what they are told |
-//! | `pack`, `unpack`, `tag` | values as bytes |
-//! | `limits` | what a client may make a connection hold |
+//! | `connection` | inputs and outputs |
+//! | `state` | the protocol state machine |
+//! | `handshake`, `version` | version negotiation |
+//! | `chunks`, `waiting` | framing, and the queue of pipelined messages |
+//! | `message`, `request` | client messages, and requests to the embedder |
+//! | `answer`, `metadata` | responses |
+//! | `pack`, `unpack`, `tag` | the PackStream codec |
+//! | `limits` | memory limits |
 #![forbid(unsafe_code)]
 
 mod answer;

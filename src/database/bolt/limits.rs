@@ -1,22 +1,21 @@
-//! What a client may make a connection hold.
+//! The memory limits of a connection.
 
 use kotoba_base::limits;
 
-/// Bounds of one connection. Together they bound its memory: two messages as they are sent, one as it is decoded, and what
-/// was received at once.
+/// Together these bound a connection's memory: two encoded messages, one decoded message, and one read from the socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of one message. A longer one is skipped and answered with a failure.
     pub message_bytes_max: usize,
     /// Bytes of one message before the client has logged on. A longer one ends the connection.
     pub stranger_bytes_max: usize,
-    /// Bytes that the values of one message take in memory, about: many times more than when they are sent.
+    /// The approximate memory of one message's decoded values, which is many times their encoded size.
     pub value_bytes_max: usize,
-    /// How deep lists and maps may be in each other.
+    /// The nesting depth of lists and maps.
     pub depth_max: usize,
     /// Results of one transaction that are open at a time.
     pub results_max: usize,
-    /// Messages that wait. With more, [`Connection::has_room`](super::Connection::has_room) says no.
+    /// Queued messages. At this limit [`Connection::has_room`](super::Connection::has_room) returns false.
     pub waiting_max: usize,
 }
 

@@ -1,4 +1,4 @@
-//! What clients send, before it is known whether it fits.
+//! Decodes client messages, regardless of the connection's state.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,11 +37,11 @@ pub(super) struct Hello {
     pub(super) routing_context: Map,
     /// From Bolt 5.1 on they come with LOGON.
     pub(super) credentials: Option<Credentials>,
-    /// On Bolt 4.4 the client may ask that moments are told in UTC.
+    /// On Bolt 4.4 the client may request the `utc` patch for date-times.
     pub(super) wants_utc: bool,
 }
 
-/// Which rows. No result: that of the last statement.
+/// The arguments of PULL and DISCARD. Without a result id they refer to the last statement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rows {
     pub(super) result: Option<u64>,
@@ -153,7 +153,7 @@ impl Fields<'_> {
     }
 }
 
-/// The map in which a message has all that it may leave out. Null is the same as nothing.
+/// A message's map of optional fields. Null counts as absent.
 struct Extra(Map);
 
 impl Extra {
@@ -185,7 +185,7 @@ impl Extra {
         match self.take(name) {
             None => Ok(None),
             Some(Value::Integer(number)) => Ok(Some(number)),
-            // JavaScript has no other numbers.
+            // JavaScript sends its numbers as floats.
             Some(Value::Float(number)) if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) => {
                 Ok(Some(number as i64))
             }
@@ -193,7 +193,7 @@ impl Extra {
         }
     }
 
-    /// Python leaves the scheme out where it has no credentials.
+    /// The Python driver omits the scheme if it has no credentials.
     fn credentials(&mut self) -> Result<Credentials, Failure> {
         let scheme = self.text("scheme")?;
         let principal = self.text("principal")?;

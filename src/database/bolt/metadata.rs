@@ -1,4 +1,4 @@
-//! What is told about requests, as maps.
+//! Encodes the metadata maps of responses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +6,7 @@ use kotoba_query::{Counters, Description, Notification, Severity, Summary};
 
 use super::{answer::RoutingTable, chunks::Chunker, pack::strings};
 
-/// A map whose length is known when it is written: 15 entries at most.
+/// A map of at most 15 entries, whose length is patched in afterwards.
 #[derive(Debug)]
 pub(super) struct Entries<'a> {
     output: &'a mut Chunker,
@@ -24,7 +24,7 @@ pub(super) fn entries(output: &mut Chunker, write: impl FnOnce(&mut Entries<'_>)
 }
 
 impl Entries<'_> {
-    /// Names an entry. Its value is to be written next.
+    /// Writes an entry's key. The caller writes its value next.
     fn name(&mut self, name: &str) -> &mut Chunker {
         self.length += 1;
         self.output.string(name);
@@ -131,8 +131,8 @@ impl Entries<'_> {
     }
 }
 
-/// Writes operators as the tree that clients know: below each one are those inside it, and the one before it. That comes last,
-/// so that a long statement takes no more of the stack than a short one.
+/// Writes operators as the tree that clients expect: an operator's children are its nested operators and its predecessor. The predecessor
+/// comes last, so a loop handles it and the stack does not grow with the statement's length.
 fn plan(output: &mut Chunker, mut operators: &[Description]) {
     while let Some(depth) = operators.first().map(|first| first.depth) {
         let last = operators.iter().rposition(|operator| operator.depth == depth).unwrap_or_default();
@@ -156,7 +156,7 @@ fn plan(output: &mut Chunker, mut operators: &[Description]) {
                 )]
                 arguments.name("EstimatedRows").float(rows as f64);
             }
-            // Some tools look for them here, and some beside.
+            // Some tools read the counts from the arguments, others from the operator.
             counts.clone().for_each(|(argument, _, count)| arguments.count(argument, count));
         });
         for (_, name, count) in counts {

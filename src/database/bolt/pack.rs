@@ -1,4 +1,4 @@
-//! Values as they leave, in PackStream: a byte says what follows, and small values are in that byte.
+//! The PackStream encoder. A marker byte gives a value's type, and holds small values itself.
 
 use std::sync::Arc;
 
@@ -6,26 +6,26 @@ use kotoba_query::{DateTime, Map, Node, NumericIds, Path, Point, Relationship, V
 
 use super::{chunks::Chunker, tag, version::Version};
 
-/// How structures look, which differs from version to version.
+/// The encoding of structures, which depends on the version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Dialect {
     pub(super) version: Version,
-    /// Moments are told in UTC, not on local clocks.
+    /// Date-times are encoded in UTC, not in local time.
     pub(super) has_utc: bool,
 }
 
 impl Dialect {
-    /// That of a version, unless the client asks for more.
+    /// The dialect of a version, without patches.
     pub(super) fn of(version: Version) -> Self {
         Self { version, has_utc: version.major >= 5 }
     }
 }
 
-/// The bytes that say what kind of sized thing follows: for lengths below 16, 256, 65,536 and more.
+/// The markers of a sized type, for lengths below 16, 256, 65,536 and above.
 #[derive(Clone, Copy, Debug)]
 struct Sizes {
     tiny: Option<u8>,
-    /// The two others are the next ones.
+    /// The markers for 16-bit and 32-bit lengths follow this one.
     small: u8,
 }
 
@@ -34,7 +34,7 @@ const STRING: Sizes = Sizes { tiny: Some(0x80), small: 0xD0 };
 const LIST: Sizes = Sizes { tiny: Some(0x90), small: 0xD4 };
 const MAP: Sizes = Sizes { tiny: Some(0xA0), small: 0xD8 };
 
-/// What PackStream has itself.
+/// PackStream's core types.
 impl Chunker {
     pub(super) fn null(&mut self) {
         self.put(&[0xC0]);
@@ -72,18 +72,18 @@ impl Chunker {
         self.put(value);
     }
 
-    /// That many values follow.
+    /// Writes a list header.
     #[inline]
     pub(super) fn list(&mut self, length: usize) {
         self.size(LIST, length);
     }
 
-    /// That many names and values follow.
+    /// Writes a map header.
     pub(super) fn map(&mut self, length: usize) {
         self.size(MAP, length);
     }
 
-    /// That many values follow, and are the fields of one.
+    /// Writes a structure header.
     pub(super) fn structure(&mut self, tag: u8, fields: u8) {
         debug_assert!(fields < 0x10);
         self.put(&[0xB0 | fields, tag]);
@@ -102,7 +102,7 @@ impl Chunker {
     }
 }
 
-/// Appends to a text what `elementId()` tells of a node's or relationship's name.
+/// Appends the `elementId()` of a node's or relationship's identity to a string.
 pub(super) type ElementId = fn(&[u8; 32], &mut String);
 
 /// Writes the values of queries.
@@ -112,7 +112,7 @@ pub(super) struct Packer<'a> {
     pub(super) dialect: Dialect,
     pub(super) element_id: ElementId,
     pub(super) ids: &'a NumericIds,
-    /// Memory for names of elements.
+    /// A scratch buffer for element ids.
     pub(super) text: &'a mut String,
 }
 
@@ -226,7 +226,7 @@ impl Packer<'_> {
         self.element_ids(&ids);
     }
 
-    /// One that does not say what it connects: its path does.
+    /// A relationship without its endpoints, which its path provides.
     fn unbound_relationship(&mut self, relationship: &Relationship) {
         let id = &relationship.id.0;
         self.output
@@ -237,8 +237,8 @@ impl Packer<'_> {
         self.element_ids(&[id]);
     }
 
-    /// Bolt would have a node that comes twice sent once. Clients only look up places, and to find repeats costs more than to
-    /// send them: most paths have none.
+    /// Bolt specifies deduplicated nodes, but clients only follow indexes. Most paths have no repeats, and finding them costs more than
+    /// sending them.
     fn path(&mut self, path: &Path) {
         self.output.structure(tag::PATH, 3);
         self.output.list(path.nodes.len());
@@ -249,7 +249,7 @@ impl Packer<'_> {
         for relationship in &path.relationships {
             self.unbound_relationship(relationship);
         }
-        // For each step the relationship's place, from 1 and negative where it is walked backwards, and the next node's.
+        // Each step has the relationship's index, from 1 and negative if it is traversed backwards, and the next node's.
         self.output.list(2 * path.relationships.len());
         for ((place, relationship), node) in (1..).zip(&path.relationships).zip(&path.nodes) {
             self.output.integer(if relationship.start == node.id { place } else { -place });
@@ -268,7 +268,6 @@ impl Packer<'_> {
     }
 }
 
-/// Strings in a list.
 pub(super) fn strings(output: &mut Chunker, strings: &[Arc<str>]) {
     output.list(strings.len());
     for string in strings {

@@ -1,4 +1,4 @@
-//! What clients ask for.
+//! The requests that the embedder handles.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -7,9 +7,9 @@ use kotoba_query::Map;
 /// A request that the embedder answers.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// Who the client is. Answer [`Success::Done`](super::Success::Done), or fail: that ends the connection.
+    /// Authenticate the client. Answer [`Success::Done`](super::Success::Done), or fail, which closes the connection.
     LogOn(Credentials),
-    /// Where the cluster's nodes are.
+    /// Return a routing table.
     Route(Route),
     /// Begin a transaction.
     Begin(TransactionOptions),
@@ -23,29 +23,29 @@ pub enum Request {
     Commit,
     /// Roll the transaction back.
     Rollback,
-    /// Stop what is under way, roll back, and answer when that is done. Whatever was asked before has been answered.
+    /// Cancel the running request, roll back, and then answer. All earlier requests have been answered.
     Reset,
 }
 
-/// How a client proves who it is.
+/// A client's authentication token.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
-    /// Not at all.
+    /// No authentication.
     None,
-    /// With a password.
+    /// A user name and a password.
     Basic {
-        /// Who it says it is.
+        /// The user name.
         user: Arc<str>,
-        /// Its password.
+        /// The password.
         password: Arc<str>,
     },
-    /// Another way, such as `bearer` or `kerberos`.
+    /// Another scheme, such as `bearer` or `kerberos`.
     Other {
-        /// The way's name.
+        /// The scheme's name.
         scheme: Arc<str>,
-        /// Who it says it is.
+        /// The claimed identity.
         principal: Option<Arc<str>>,
-        /// The proof.
+        /// The secret.
         credentials: Option<Arc<str>>,
     },
 }
@@ -65,35 +65,35 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Where a client wants to be led.
+/// A request for a routing table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Route {
-    /// The host and port by which it reached this server: what it can reach again.
+    /// The host and port by which the client reached this server, and so can reach it again.
     pub address: Option<Arc<str>>,
-    /// What else its address said, as in `neo4j://host?policy=near`.
+    /// The other parameters of its URL, as in `neo4j://host?policy=near`.
     pub context: Map,
-    /// What it has seen.
+    /// The client's bookmarks.
     pub bookmarks: Vec<Arc<str>>,
-    /// To which database. `None`: its own.
+    /// The database. `None`: the user's default.
     pub database: Option<Arc<str>>,
-    /// For which other user.
+    /// The user to impersonate.
     pub impersonated_user: Option<Arc<str>>,
 }
 
-/// How a transaction is to be run.
+/// The options of a transaction.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TransactionOptions {
     /// Whether it may write.
     pub access: Access,
-    /// In which database. `None`: the user's own.
+    /// The database. `None`: the user's default.
     pub database: Option<Arc<str>>,
-    /// What it must see.
+    /// The commits that it must see.
     pub bookmarks: Vec<Arc<str>>,
-    /// When to give it up. `None`: as the server likes. Zero: never.
+    /// The timeout. `None`: the server's default. Zero: no timeout.
     pub timeout: Option<Duration>,
-    /// What the client wants to find beside it in lists of transactions.
+    /// The client's metadata, shown in lists of transactions.
     pub metadata: Map,
-    /// As which other user.
+    /// The user to impersonate.
     pub impersonated_user: Option<Arc<str>>,
     /// Which notifications the client wants.
     pub notifications: NotificationFilter,
@@ -102,9 +102,9 @@ pub struct TransactionOptions {
 /// Whether a transaction may write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Access {
-    /// It only reads.
+    /// Read-only.
     Read,
-    /// It may.
+    /// Read-write.
     #[default]
     Write,
 }
@@ -112,9 +112,9 @@ pub enum Access {
 /// Which notifications a client wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotificationFilter {
-    /// From which severity on: `WARNING` or `INFORMATION`, or `OFF` for none. `None`: as the server likes.
+    /// `WARNING` or `INFORMATION`, or `OFF` for none. `None`: the server's default.
     pub minimum_severity: Option<Arc<str>>,
-    /// None of these categories.
+    /// The categories to suppress.
     pub disabled_categories: Vec<Arc<str>>,
 }
 
@@ -134,38 +134,38 @@ impl NotificationFilter {
 /// A statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Run {
-    /// What its result is called from now on.
+    /// The id of its result.
     pub result: ResultId,
-    /// In Cypher.
+    /// The Cypher text.
     pub statement: Arc<str>,
-    /// What `$name` stands for in it.
+    /// The values of its `$name` parameters.
     pub parameters: Map,
-    /// The transaction that it is alone in, and that commits when its result ends. `None`: the one that has begun.
+    /// The options of an auto-commit transaction, which commits when the result ends. `None`: it runs in the open transaction.
     pub auto_commit: Option<Box<TransactionOptions>>,
 }
 
-/// Names a result until its transaction ends.
+/// Identifies a result until its transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResultId(pub u64);
 
 /// Rows of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// Of which one.
+    /// The result's id.
     pub result: ResultId,
-    /// How many at most. `None`: all.
+    /// The most rows to fetch. `None`: all.
     pub rows_max: Option<u64>,
 }
 
-/// What a client says of itself.
+/// A client's metadata from HELLO.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Client {
     /// The program, or else its driver: `name/version`.
     pub user_agent: Option<Arc<str>>,
     /// The driver, from Bolt 5.3 on: `name/version`.
     pub driver: Option<Arc<str>>,
-    /// It wants to be led ([`Request::Route`]): its address begins with `neo4j`.
+    /// The client uses routing ([`Request::Route`]): its URL begins with `neo4j`.
     pub is_routed: bool,
-    /// Which notifications it wants, unless a transaction says something else.
+    /// The default filter of its transactions.
     pub notifications: NotificationFilter,
 }

@@ -1,4 +1,4 @@
-//! What a client may ask when, and what becomes of a connection then.
+//! The protocol state machine: which messages each state accepts, and its transitions.
 
 use std::collections::BTreeSet;
 
@@ -12,38 +12,36 @@ use super::{
     unpack::invalid,
 };
 
-/// How far a connection is.
 #[derive(Debug)]
 pub(super) enum State {
-    /// The version is being agreed on.
-    Greeting(Handshake),
-    /// The client has to introduce itself.
+    /// The version is being negotiated.
+    Handshake(Handshake),
+    /// HELLO is expected.
     New,
-    /// The client has to log on.
+    /// LOGON is expected.
     LoggedOff,
-    /// Anything may begin.
+    /// No transaction or result is open.
     Ready,
-    /// A statement that is a transaction by itself has rows to send.
+    /// The result of an auto-commit statement is open.
     Streaming,
     /// A transaction is open.
     Transaction(Results),
-    /// The client has to reset the connection. All else is ignored.
+    /// Everything is ignored until a RESET.
     Failed,
-    /// It is over.
     Closed,
 }
 
 /// The results of a transaction.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    /// The next one's number.
+    /// The id of the next result.
     next: u64,
     open: BTreeSet<ResultId>,
 }
 
-/// What the embedder was asked, as far as the answer depends on it.
+/// The request that the embedder is handling, as far as its response depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum Pending {
     LogOn,
     Route,
     Begin,
@@ -55,99 +53,98 @@ pub(super) enum Asked {
     Reset,
 }
 
-/// What is to be done about a message.
+/// The action that a message requires.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Ask the embedder.
-    Ask(Asked, Request),
-    /// Learn who the client is.
-    Meet(Hello),
-    /// Answer that all is well.
-    Agree,
+    /// Pass a request to the embedder.
+    Dispatch(Pending, Request),
+    /// Handle the client's HELLO.
+    Hello(Hello),
+    /// Answer with an empty SUCCESS.
+    Acknowledge,
     /// Close the connection.
     Close,
 }
 
 impl State {
-    /// Takes a message in.
     pub(super) fn take(&mut self, message: Message, results_max: usize) -> Result<Step, Failure> {
         let name = message.name();
-        let (asked, request) = match (&mut *self, message) {
+        let (pending, request) = match (&mut *self, message) {
             (_, Message::Goodbye) => {
                 *self = Self::Closed;
                 return Ok(Step::Close);
             }
-            (Self::New, Message::Hello(hello)) => return Ok(Step::Meet(hello)),
-            (Self::LoggedOff, Message::LogOn(credentials)) => (Asked::LogOn, Request::LogOn(credentials)),
+            (Self::New, Message::Hello(hello)) => return Ok(Step::Hello(hello)),
+            (Self::LoggedOff, Message::LogOn(credentials)) => (Pending::LogOn, Request::LogOn(credentials)),
             (Self::Ready, Message::LogOff) => {
                 *self = Self::LoggedOff;
-                return Ok(Step::Agree);
+                return Ok(Step::Acknowledge);
             }
-            (Self::Ready, Message::Telemetry) => return Ok(Step::Agree),
-            (Self::Ready, Message::Route(route)) => (Asked::Route, Request::Route(route)),
-            (Self::Ready, Message::Begin(options)) => (Asked::Begin, Request::Begin(options)),
+            (Self::Ready, Message::Telemetry) => return Ok(Step::Acknowledge),
+            (Self::Ready, Message::Route(route)) => (Pending::Route, Request::Route(route)),
+            (Self::Ready, Message::Begin(options)) => (Pending::Begin, Request::Begin(options)),
             (Self::Ready, Message::Run { statement, parameters, options }) => {
                 let result = ResultId(0);
                 let run = Run { result, statement, parameters, auto_commit: Some(options) };
-                (Asked::Run(result), Request::Run(run))
+                (Pending::Run(result), Request::Run(run))
             }
             (Self::Transaction(results), Message::Run { .. }) if results.open.len() >= results_max => {
                 return Err(invalid("Too many results are open: read or discard some first."));
             }
             (Self::Transaction(results), Message::Run { statement, parameters, .. }) => {
                 let result = ResultId(results.next);
-                (Asked::Run(result), Request::Run(Run { result, statement, parameters, auto_commit: None }))
+                (Pending::Run(result), Request::Run(Run { result, statement, parameters, auto_commit: None }))
             }
             (Self::Streaming | Self::Transaction(_), Message::Pull(rows)) => {
                 let fetch = self.fetch(rows)?;
-                (Asked::Pull(fetch.result), Request::Pull(fetch))
+                (Pending::Pull(fetch.result), Request::Pull(fetch))
             }
             (Self::Streaming | Self::Transaction(_), Message::Discard(rows)) => {
                 let fetch = self.fetch(rows)?;
-                (Asked::Discard(fetch.result), Request::Discard(fetch))
+                (Pending::Discard(fetch.result), Request::Discard(fetch))
             }
-            // JavaScript's driver asks for it behind a RESET, where an answer to PULL has crossed that.
-            (Self::Ready, Message::Discard(_)) => return Ok(Step::Agree),
-            (Self::Transaction(_), Message::Commit) => (Asked::Commit, Request::Commit),
-            (Self::Transaction(_), Message::Rollback) => (Asked::Rollback, Request::Rollback),
+            // The JavaScript driver sends this after a RESET that has crossed the response to a PULL.
+            (Self::Ready, Message::Discard(_)) => return Ok(Step::Acknowledge),
+            (Self::Transaction(_), Message::Commit) => (Pending::Commit, Request::Commit),
+            (Self::Transaction(_), Message::Rollback) => (Pending::Rollback, Request::Rollback),
             (Self::Ready | Self::Streaming | Self::Transaction(_) | Self::Failed, Message::Reset) => {
-                (Asked::Reset, Request::Reset)
+                (Pending::Reset, Request::Reset)
             }
             _ => return Err(invalid(format!("{name} cannot come now: {}.", self.expectation()))),
         };
-        Ok(Step::Ask(asked, request))
+        Ok(Step::Dispatch(pending, request))
     }
 
-    /// Goes on after a request that worked.
+    /// The transition after a successful request.
     ///
     /// # Panics
     ///
-    /// If the answer is one to another kind of request.
-    pub(super) fn succeed(&mut self, asked: Asked, success: &Success<'_>) {
-        match (asked, success) {
-            (Asked::LogOn | Asked::Rollback | Asked::Reset, Success::Done)
-            | (Asked::Commit, Success::Committed { .. }) => *self = Self::Ready,
-            (Asked::Begin, Success::Done) => *self = Self::Transaction(Results::default()),
-            (Asked::Run(result), Success::Open { .. }) => match self {
+    /// If the response does not match the request.
+    pub(super) fn succeed(&mut self, pending: Pending, success: &Success<'_>) {
+        match (pending, success) {
+            (Pending::LogOn | Pending::Rollback | Pending::Reset, Success::Done)
+            | (Pending::Commit, Success::Committed { .. }) => *self = Self::Ready,
+            (Pending::Begin, Success::Done) => *self = Self::Transaction(Results::default()),
+            (Pending::Run(result), Success::Open { .. }) => match self {
                 Self::Transaction(results) => {
                     results.open.insert(result);
                     results.next += 1;
                 }
                 _ => *self = Self::Streaming,
             },
-            (Asked::Pull(result) | Asked::Discard(result), Success::End { .. }) => match self {
+            (Pending::Pull(result) | Pending::Discard(result), Success::End { .. }) => match self {
                 Self::Transaction(results) => drop(results.open.remove(&result)),
                 _ => *self = Self::Ready,
             },
-            (Asked::Route, Success::Route(_)) | (Asked::Pull(_) | Asked::Discard(_), Success::More) => {}
-            _ => panic!("{success:?} is no answer to {asked:?}"),
+            (Pending::Route, Success::Route(_)) | (Pending::Pull(_) | Pending::Discard(_), Success::More) => {}
+            _ => panic!("{success:?} is no answer to {pending:?}"),
         }
     }
 
-    /// Goes on after a failure. Who has not logged on gets no second try on the same connection.
+    /// The transition after a failure. An unauthenticated client gets no second try on the same connection.
     pub(super) fn fail(&mut self) {
         *self = match self {
-            Self::Greeting(_) | Self::New | Self::LoggedOff | Self::Closed => Self::Closed,
+            Self::Handshake(_) | Self::New | Self::LoggedOff | Self::Closed => Self::Closed,
             Self::Ready | Self::Streaming | Self::Transaction(_) | Self::Failed => Self::Failed,
         };
     }
@@ -155,12 +152,12 @@ impl State {
     /// Whether the client is logged on.
     pub(super) fn is_logged_on(&self) -> bool {
         match self {
-            Self::Greeting(_) | Self::New | Self::LoggedOff | Self::Closed => false,
+            Self::Handshake(_) | Self::New | Self::LoggedOff | Self::Closed => false,
             Self::Ready | Self::Streaming | Self::Transaction(_) | Self::Failed => true,
         }
     }
 
-    /// Which result rows are wanted of. Where clients do not say, it is that of the last statement.
+    /// Resolves the result that rows are fetched from. The default is that of the last statement.
     fn fetch(&self, rows: Rows) -> Result<Fetch, Failure> {
         let result = ResultId(match (self, rows.result) {
             (_, Some(result)) => result,
@@ -179,7 +176,7 @@ impl State {
 
     fn expectation(&self) -> &'static str {
         match self {
-            Self::Greeting(_) | Self::New => "HELLO must be first",
+            Self::Handshake(_) | Self::New => "HELLO must be first",
             Self::LoggedOff => "LOGON must be first",
             Self::Ready => "no result and no transaction is open",
             Self::Streaming => "the open result must end first",

@@ -1,4 +1,4 @@
-//! The bytes that tell structures apart.
+//! The tags of PackStream structures.
 
 pub(super) const NODE: u8 = b'N';
 pub(super) const RELATIONSHIP: u8 = b'R';
@@ -10,7 +10,7 @@ pub(super) const TIME: u8 = b'T';
 pub(super) const LOCAL_DATE_TIME: u8 = b'd';
 pub(super) const DATE_TIME: u8 = b'I';
 pub(super) const DATE_TIME_ZONE: u8 = b'i';
-/// As it was before moments were told in UTC.
+/// The encoding in local time, before the UTC one.
 pub(super) const LEGACY_DATE_TIME: u8 = b'F';
 pub(super) const LEGACY_DATE_TIME_ZONE: u8 = b'f';
 pub(super) const DURATION: u8 = b'E';

@@ -16,12 +16,12 @@ use super::{
     *,
 };
 
-/// The name of a node or relationship whose `id()` is this.
+/// The identity of a node or relationship with this `id()`.
 fn name(id: u8) -> [u8; 32] {
     std::array::from_fn(|place| if place == 7 { 2 * id } else { 0 })
 }
 
-/// What its `elementId()` is.
+/// Its `elementId()`.
 fn element_id(name: &[u8; 32], text: &mut String) {
     text.push_str(&format!("e{}", name[7] / 2));
 }

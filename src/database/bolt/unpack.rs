@@ -1,4 +1,4 @@
-//! Values as they arrive. They are untrusted: no memory is allocated for a length until its bytes have arrived.
+//! The PackStream decoder. Input is untrusted: no memory is allocated for a length until its bytes have arrived.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,9 +9,9 @@ use kotoba_query::{
 
 use super::{limits::Limits, pack::Dialect, tag};
 
-/// The message is not what the protocol says.
+/// The message is malformed.
 pub(super) const INVALID_FORMAT: &str = "Neo.ClientError.Request.InvalidFormat";
-/// The message cannot be answered.
+/// The request is invalid.
 pub(super) const INVALID: &str = "Neo.ClientError.Request.Invalid";
 
 const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
@@ -19,9 +19,9 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// 1 January of the year -999,999,999 and 31 December of 999,999,999.
 const DAYS: std::ops::RangeInclusive<i64> = -365_243_219_162..=365_241_780_471;
 const OFFSET_SECONDS_MAX: i64 = 18 * 3_600;
-/// What a map takes beyond its names and values: memory for eleven of them at a time.
+/// The size of a B-tree node, which holds eleven entries.
 const MAP_NODE_BYTES: usize = 11 * (size_of::<Arc<str>>() + size_of::<Value>());
-/// What shared memory takes beyond what is in it.
+/// The overhead of an `Arc`.
 const SHARED_BYTES: usize = 16;
 
 pub(super) fn invalid(message: impl Into<String>) -> Failure {
@@ -32,7 +32,7 @@ fn malformed(message: &str) -> Failure {
     Failure { code: INVALID_FORMAT, message: format!("This is not PackStream: {message}") }
 }
 
-fn cut() -> Failure {
+fn truncated() -> Failure {
     malformed("the message ends within a value")
 }
 
@@ -41,11 +41,11 @@ fn cut() -> Failure {
 pub(super) struct Unpacker<'a> {
     rest: &'a [u8],
     dialect: Dialect,
-    /// How much more memory values may take.
+    /// The remaining memory budget.
     bytes_left: usize,
-    /// How much deeper values may be in each other.
+    /// The remaining nesting depth.
     depth_left: usize,
-    /// Names of properties come again in every row that a client sends.
+    /// Interns property names, which repeat in every row that a client sends.
     names: BTreeSet<Arc<str>>,
 }
 
@@ -70,19 +70,19 @@ impl<'a> Unpacker<'a> {
     pub(super) fn value(&mut self) -> Result<Value, Failure> {
         let [marker] = self.array()?;
         Ok(match marker {
-            0x00..=0x7F | 0xC8..=0xCB | 0xF0..=0xFF => Value::Integer(self.integer_behind(marker)?),
+            0x00..=0x7F | 0xC8..=0xCB | 0xF0..=0xFF => Value::Integer(self.integer_after(marker)?),
             0x80..=0x8F | 0xD0..=0xD2 => {
-                let text = self.text_behind(marker)?;
+                let text = self.text_after(marker)?;
                 self.charge(SHARED_BYTES + text.len())?;
                 Value::String(text.into())
             }
             0x90..=0x9F | 0xD4..=0xD6 => {
-                let length = self.length_behind(marker, 0xD4)?;
-                self.inside(|inside| inside.list(length))?
+                let length = self.length_after(marker, 0xD4)?;
+                self.nested(|nested| nested.list(length))?
             }
             0xA0..=0xAF | 0xD8..=0xDA => {
-                let length = self.length_behind(marker, 0xD8)?;
-                self.inside(|inside| inside.map(length))?
+                let length = self.length_after(marker, 0xD8)?;
+                self.nested(|nested| nested.map(length))?
             }
             0xB0..=0xBF => {
                 let [tag] = self.array()?;
@@ -93,7 +93,7 @@ impl<'a> Unpacker<'a> {
             0xC2 => Value::Boolean(false),
             0xC3 => Value::Boolean(true),
             0xCC..=0xCE => {
-                let length = self.length_behind(marker, 0xCC)?;
+                let length = self.length_after(marker, 0xCC)?;
                 let bytes = self.take(length)?;
                 self.charge(SHARED_BYTES + length)?;
                 Value::Bytes(bytes.into())
@@ -105,9 +105,9 @@ impl<'a> Unpacker<'a> {
     }
 
     fn list(&mut self, length: usize) -> Result<Value, Failure> {
-        // Each value takes a byte at least: memory is for those that can be here.
+        // Each value takes at least one byte, which bounds the allocation.
         if length > self.rest.len() {
-            return Err(cut());
+            return Err(truncated());
         }
         self.charge(SHARED_BYTES + size_of::<Vec<Value>>() + length.saturating_mul(size_of::<Value>()))?;
         let mut values = Vec::with_capacity(length);
@@ -121,7 +121,7 @@ impl<'a> Unpacker<'a> {
         let mut map = Map::new();
         self.charge(SHARED_BYTES + size_of::<Map>())?;
         for place in 0..length {
-            // A full piece of memory is divided into two that are half full.
+            // A full B-tree node splits into two half-full ones.
             match place {
                 0 => self.charge(MAP_NODE_BYTES)?,
                 _ if place % 11 == 0 => self.charge(2 * MAP_NODE_BYTES)?,
@@ -139,7 +139,7 @@ impl<'a> Unpacker<'a> {
         if let Some(name) = self.names.get(text) {
             return Ok(Arc::clone(name));
         }
-        // Once in the message, and once among the names.
+        // One reference is in the map, and one in the interner.
         self.charge(SHARED_BYTES + text.len() + 2 * size_of::<Arc<str>>())?;
         let name = Arc::<str>::from(text);
         self.names.insert(Arc::clone(&name));
@@ -212,7 +212,7 @@ impl<'a> Unpacker<'a> {
         Ok(Value::Point(Point { srid, x, y, z }))
     }
 
-    /// Seconds of a day that the calendar has, and nanoseconds.
+    /// Epoch seconds within the calendar's range, and nanoseconds.
     fn seconds(&mut self) -> Result<(i64, u32), Failure> {
         let seconds = DAYS.start() * SECONDS_PER_DAY..=DAYS.end() * SECONDS_PER_DAY + SECONDS_PER_DAY - 1;
         Ok((self.within(seconds)?, self.within(0..=NANOSECONDS_PER_SECOND - 1)? as u32))
@@ -226,14 +226,14 @@ impl<'a> Unpacker<'a> {
         Ok(self.within(-OFFSET_SECONDS_MAX..=OFFSET_SECONDS_MAX)? as i32)
     }
 
-    /// The moment as it is told in the time zone that follows, or when clocks there tell this time.
-    fn in_zone(&mut self, moment: Value) -> Result<Value, Failure> {
+    /// Reads a zone name, and converts an instant to that zone or interprets a local time in it.
+    fn in_zone(&mut self, date_time: Value) -> Result<Value, Failure> {
         let zone = self.text()?;
         self.charge(SHARED_BYTES + zone.len())?;
-        let parts = Map::from([("datetime".into(), moment), ("timezone".into(), Value::String(zone.into()))]);
+        let parts = Map::from([("datetime".into(), date_time), ("timezone".into(), Value::String(zone.into()))]);
         let epoch = DateTime { seconds: 0, nanoseconds: 0, zone: Zone::Offset(0) };
-        let moment = temporal::call("datetime", &[Value::Map(Arc::new(parts))], &epoch);
-        moment
+        let date_time = temporal::call("datetime", &[Value::Map(Arc::new(parts))], &epoch);
+        date_time
             .expect("the function is there")
             .map_err(|(Problem::Type(message) | Problem::Argument(message))| invalid(message))
     }
@@ -252,10 +252,10 @@ impl<'a> Unpacker<'a> {
 
     fn integer(&mut self) -> Result<i64, Failure> {
         let [marker] = self.array()?;
-        self.integer_behind(marker)
+        self.integer_after(marker)
     }
 
-    fn integer_behind(&mut self, marker: u8) -> Result<i64, Failure> {
+    fn integer_after(&mut self, marker: u8) -> Result<i64, Failure> {
         Ok(match marker {
             0x00..=0x7F | 0xF0..=0xFF => i8::from_be_bytes([marker]).into(),
             0xC8 => i8::from_be_bytes(self.array()?).into(),
@@ -275,19 +275,19 @@ impl<'a> Unpacker<'a> {
 
     fn text(&mut self) -> Result<&'a str, Failure> {
         let [marker] = self.array()?;
-        self.text_behind(marker)
+        self.text_after(marker)
     }
 
-    fn text_behind(&mut self, marker: u8) -> Result<&'a str, Failure> {
+    fn text_after(&mut self, marker: u8) -> Result<&'a str, Failure> {
         if !matches!(marker, 0x80..=0x8F | 0xD0..=0xD2) {
             return Err(malformed("a string is missing"));
         }
-        let length = self.length_behind(marker, 0xD0)?;
+        let length = self.length_after(marker, 0xD0)?;
         std::str::from_utf8(self.take(length)?).map_err(|_| malformed("a string is not UTF-8"))
     }
 
-    /// The length that a marker tells itself, or that follows it in 1, 2 or 4 bytes: `small` is the first marker of those.
-    fn length_behind(&mut self, marker: u8, small: u8) -> Result<usize, Failure> {
+    /// The length within a marker, or after it in 1, 2 or 4 bytes. `small` is the marker for 1 byte.
+    fn length_after(&mut self, marker: u8, small: u8) -> Result<usize, Failure> {
         Ok(match marker.checked_sub(small) {
             None => usize::from(marker & 0x0F),
             Some(0) => usize::from(u8::from_be_bytes(self.array()?)),
@@ -297,18 +297,18 @@ impl<'a> Unpacker<'a> {
     }
 
     fn array<const LENGTH: usize>(&mut self) -> Result<[u8; LENGTH], Failure> {
-        let (array, rest) = self.rest.split_first_chunk().ok_or_else(cut)?;
+        let (array, rest) = self.rest.split_first_chunk().ok_or_else(truncated)?;
         self.rest = rest;
         Ok(*array)
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], Failure> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(cut)?;
+        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(truncated)?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn inside(&mut self, read: impl FnOnce(&mut Self) -> Result<Value, Failure>) -> Result<Value, Failure> {
+    fn nested(&mut self, read: impl FnOnce(&mut Self) -> Result<Value, Failure>) -> Result<Value, Failure> {
         self.depth_left = self
             .depth_left
             .checked_sub(1)

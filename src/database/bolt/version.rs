@@ -1,8 +1,8 @@
-//! Which version of Bolt both sides speak.
+//! Version negotiation.
 
 use std::fmt;
 
-/// What a Bolt client says before anything else.
+/// The first bytes that a client sends.
 pub(super) const MAGIC: [u8; 4] = [0x60, 0x60, 0xB0, 0x17];
 /// Bytes of a client's four offers.
 pub(super) const OFFERS_BYTES: usize = 16;
@@ -10,9 +10,9 @@ pub(super) const OFFERS_BYTES: usize = 16;
 /// A version of the protocol. Clients are offered 4.4 and 5.0 to 5.4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// Raised when older clients no longer understand.
+    /// Raised by incompatible changes.
     pub major: u8,
-    /// Raised otherwise.
+    /// Raised by compatible changes.
     pub minor: u8,
 }
 
@@ -21,8 +21,8 @@ impl Version {
     const V4_4: Self = Self { major: 4, minor: 4 };
     const V5_1: Self = Self { major: 5, minor: 1 };
 
-    /// The newest one that a client offers, of its first offer that fits: clients put what they prefer first.
-    pub(super) fn agreed(offers: [u8; OFFERS_BYTES]) -> Option<Self> {
+    /// The newest supported version in the client's first acceptable offer: offers are in order of preference.
+    pub(super) fn negotiate(offers: [u8; OFFERS_BYTES]) -> Option<Self> {
         offers.chunks_exact(4).find_map(|offer| {
             let [_, range, newest, major] = *offer else { return None };
             let (from, to) = match major {
@@ -35,7 +35,7 @@ impl Version {
         })
     }
 
-    /// Nodes and relationships have names that are text, beside their numbers.
+    /// Nodes and relationships have string element ids beside their numeric ids.
     pub(super) fn has_element_ids(self) -> bool {
         self.major >= 5
     }
@@ -77,7 +77,7 @@ mod tests {
                 slot.copy_from_slice(&offer.to_be_bytes());
             }
             let expected = expected.map(|(major, minor)| Version { major, minor });
-            assert_eq!(Version::agreed(bytes), expected, "{offers:08X?}");
+            assert_eq!(Version::negotiate(bytes), expected, "{offers:08X?}");
         }
     }
 }

@@ -1,20 +1,19 @@
-//! Messages that have arrived while earlier ones are being answered.
+//! The queue of pipelined messages, which arrive while earlier ones are being handled.
 
 use std::collections::VecDeque;
 
 use super::{chunks::Received, tag};
 
-/// What waits, in order.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct MessageQueue {
     messages: VecDeque<Received>,
     bytes: usize,
     resets: usize,
-    /// Messages that change who the client is.
+    /// The number of queued messages that change the client's authentication.
     log_ons: usize,
 }
 
-impl Waiting {
+impl MessageQueue {
     pub(super) fn push(&mut self, received: Received) {
         self.bytes += received.len();
         self.resets += usize::from(received.tag() == Some(tag::RESET));
@@ -30,8 +29,7 @@ impl Waiting {
         Some(received)
     }
 
-    /// Whether a RESET is here that need not wait for what is before it. A client that logs on anew and then resets the
-    /// connection would go on as the old user if its LOGON was ignored.
+    /// Whether a queued RESET may overtake the messages before it. It must not overtake a LOGON: the client would continue as the old user.
     pub(super) fn has_urgent_reset(&self) -> bool {
         self.resets > 0 && self.log_ons == 0
     }

@@ -1,9 +1,8 @@
-//! The blocks a graph is made of.
+//! The content-addressed blocks of a graph.
 //!
-//! An entity's *first block* names what it is; its CID is the entity's identity for ever. Each update,
-//! deletion or re-creation appends a *version block* that links the identity and the version before, and
-//! holds the full properties after the change. Blocks are canonical DAG-CBOR, so that any IPLD tool can
-//! check a CID. `docs/internals/graph-format.md` draws them.
+//! The CID of an entity's *first block* is its permanent identity. Each update, deletion or re-creation appends a *version block*, which
+//! links to the identity and the previous version and holds all properties after the change. Blocks are canonical DAG-CBOR, so any IPLD
+//! tool can check a CID. `docs/internals/graph-format.md` has the layouts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +20,12 @@ use crate::{
 pub enum Kind {
     /// A node.
     Node,
-    /// An edge: it lives with its source node.
+    /// An edge, which is stored with its source node.
     Edge,
 }
 
 impl Kind {
-    /// `node` or `edge`, as blocks and answers say it.
+    /// `node` or `edge`, as in blocks and responses.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,7 +34,7 @@ impl Kind {
         }
     }
 
-    /// What has this name.
+    /// The kind with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::Node, Self::Edge].into_iter().find(|kind| kind.name() == name)
@@ -48,18 +47,18 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// Counts an entity's lives: 1 when first created, one more with each creation after a deletion. An edge
-/// records those of its two ends and is visible only while they match.
+/// An entity's incarnation number: 1 when first created, and one more with each re-creation after a deletion. An edge records the
+/// generations of its endpoints and is visible only while they match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
 impl Generation {
-    /// No life: said of a node that does not exist or is deleted.
+    /// The node does not exist or is deleted.
     pub const NONE: Self = Self(0);
-    /// The first life.
+    /// The generation of a new entity.
     pub const FIRST: Self = Self(1);
 
-    /// The life after this one.
+    /// The generation after a re-creation.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
@@ -72,7 +71,7 @@ impl std::fmt::Display for Generation {
     }
 }
 
-/// A block, decoded.
+/// A decoded block.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Block {
     /// The first block of a node.
@@ -86,7 +85,7 @@ pub enum Block {
 /// The first block of a node.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeBlock {
-    /// Tells nodes with equal properties apart (an import's KEY).
+    /// Distinguishes nodes with equal properties (an import's KEY).
     pub key: Option<String>,
     /// The properties at creation.
     pub properties: Properties,
@@ -95,15 +94,15 @@ pub struct NodeBlock {
 /// The first block of an edge.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EdgeBlock {
-    /// What the edge means.
+    /// The edge's type.
     pub label: String,
-    /// The node it leaves.
+    /// The source node.
     pub source: Cid,
-    /// The node it enters.
+    /// The target node.
     pub target: Cid,
-    /// The source's life it belongs to.
+    /// The source's generation.
     pub source_generation: Generation,
-    /// The target's life it belongs to.
+    /// The target's generation.
     pub target_generation: Generation,
     /// The properties at creation.
     pub properties: Properties,
@@ -117,9 +116,9 @@ pub struct VersionBlock {
     /// The version before this one: the first block or another version block. [`Self::NO_PREVIOUS`] in an *initial version*, which
     /// takes the place of the first block if the transaction that created the entity has also changed it.
     pub previous: Cid,
-    /// Which life of the entity this version belongs to.
+    /// The generation of this version.
     pub generation: Generation,
-    /// Whether this version ends that life. Its properties are then empty.
+    /// Whether this version is a tombstone, which has no properties.
     pub deleted: bool,
     /// All properties after the change.
     pub properties: Properties,
@@ -135,20 +134,19 @@ pub(crate) fn is_initial_version(block: &[u8]) -> bool {
     matches!(Block::outline(block), Ok(Block::Version(version)) if version.previous == VersionBlock::NO_PREVIOUS)
 }
 
-/// What a block says of its entity beside its properties. From feature level 3 on; a block without it has the bytes that it
-/// always had.
+/// A block's labels, property types and edge key, from feature level 3. Without them its encoding is that of earlier levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Marks {
     /// A node's labels.
     pub labels: BTreeSet<String>,
-    /// Properties that stand for something the data model lacks, and for what: `date`, `duration` and so on.
+    /// The type tags of properties whose type the data model lacks: `date`, `duration` and so on.
     pub types: BTreeMap<String, String>,
-    /// Tells edges apart that are equal otherwise, in their first blocks.
+    /// Distinguishes otherwise equal edges. Only first blocks have it.
     pub edge_key: Option<String>,
 }
 
 impl Marks {
-    /// Whether a block has any, as far as its first bytes tell: blocks without them are not looked at any further.
+    /// A quick test on the first bytes: `false` means that the block has no marks.
     #[must_use]
     pub fn may_be_in(block: &[u8]) -> bool {
         match block {
@@ -204,7 +202,7 @@ impl Marks {
         let Value::Array(labels) = reader.value()? else { return Err(unexpected()) };
         for label in labels {
             let Value::String(label) = label else { return Err(unexpected()) };
-            // One set, one encoding.
+            // Strict order makes the encoding canonical.
             if label.is_empty() || self.labels.last().is_some_and(|last| *last >= label) {
                 return Err(unexpected());
             }
@@ -218,7 +216,7 @@ fn unexpected() -> DagCborError {
     DagCborError { at: 0, fault: DagCborFault::Unexpected }
 }
 
-/// How blocks begin: maps of so many entries.
+/// The first byte of a block: a CBOR map header with the number of entries.
 const NODE_2: u8 = 0xa2;
 const NODE_3: u8 = 0xa3;
 const VERSION_6: u8 = 0xa6;
@@ -231,15 +229,15 @@ impl NodeBlock {
     /// The canonical bytes.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, ValueError> {
         self.encode_with(&Marks::default())
     }
 
-    /// The canonical bytes of one that says more.
+    /// The canonical bytes, with marks.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
         let mut writer = Writer::with_capacity(512);
         writer.map(2 + usize::from(self.key.is_some()) + marks.count());
@@ -256,10 +254,10 @@ impl NodeBlock {
         Ok(writer.finish().into())
     }
 
-    /// Checks that bytes are the canonical first block of a node, without building it. Returns its key.
+    /// Checks that the bytes are the canonical first block of a node, without building it. Returns its key.
     ///
     /// # Errors
-    /// Names the first byte that is not as it must be.
+    /// Reports the first invalid byte.
     pub fn check(bytes: &[u8]) -> Result<Option<&str>, DagCborError> {
         let mut reader = Reader::new(bytes);
         let key = Self::read_before_properties(&mut reader)?;
@@ -268,7 +266,7 @@ impl NodeBlock {
         Ok(key)
     }
 
-    /// The key of a node's sound first block.
+    /// The key in a node's valid first block.
     pub(crate) fn key_of(block: &[u8]) -> Result<Option<&str>, DagCborError> {
         let mut reader = Reader::new(block);
         reader.map()?;
@@ -307,15 +305,15 @@ impl EdgeBlock {
     /// The canonical bytes.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, ValueError> {
         self.encode_with(&Marks::default())
     }
 
-    /// The canonical bytes of one that says more. Labels are a node's, and left out.
+    /// The canonical bytes, with marks. Only nodes have labels, so those are omitted.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
         let mut writer = Writer::with_capacity(320);
         let more = usize::from(marks.edge_key.is_some()) + usize::from(!marks.types.is_empty());
@@ -369,15 +367,15 @@ impl VersionBlock {
     /// The canonical bytes.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode(&self) -> Result<Bytes, ValueError> {
         self.encode_with(&Marks::default())
     }
 
-    /// The canonical bytes of one that says more.
+    /// The canonical bytes, with marks.
     ///
     /// # Errors
-    /// Where a property has none.
+    /// If a property cannot be encoded.
     pub fn encode_with(&self, marks: &Marks) -> Result<Bytes, ValueError> {
         let mut writer = Writer::with_capacity(512);
         writer.map(Self::ENTRIES as usize + marks.count());
@@ -452,11 +450,11 @@ impl Depth {
     }
 }
 
-/// A block that is being read, behind its type.
+/// A block decoder, positioned after the type.
 struct Fields<'a> {
     reader: Reader<'a>,
     depth: Depth,
-    /// Entries of the map, and those that need not be there and were.
+    /// The number of map entries, and of optional ones that were present.
     entries: u64,
     optional: u64,
     key: Option<&'a str>,
@@ -474,7 +472,7 @@ impl Fields<'_> {
         Ok(())
     }
 
-    /// Labels ascend, and neither one of them nor their list is empty.
+    /// The labels must be ascending and not empty, and there must be at least one.
     fn check_labels(&mut self) -> Result<(), DagCborError> {
         let mut last = "";
         for _ in 0..self.reader.list()? {
@@ -503,15 +501,15 @@ impl Block {
     /// Reads a block of any of the three types.
     ///
     /// # Errors
-    /// Where the bytes are not the canonical form of one.
+    /// If the bytes are not a canonical block.
     pub fn decode(bytes: &[u8]) -> Result<Self, DagCborError> {
         Self::decode_with_marks(bytes).map(|(block, _)| block)
     }
 
-    /// The same, with what it says beside its properties.
+    /// Like [`Self::decode`], with the block's marks.
     ///
     /// # Errors
-    /// Where the bytes are not the canonical form of one.
+    /// If the bytes are not a canonical block.
     pub fn decode_with_marks(bytes: &[u8]) -> Result<(Self, Marks), DagCborError> {
         Self::decode_to(bytes, Depth::Values)
     }

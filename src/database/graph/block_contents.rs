@@ -117,12 +117,12 @@ mod tests {
             [("z", "date"), ("at", "time")].map(|(name, kind)| (name.to_owned(), kind.to_owned())).into();
         let marks =
             Marks { labels: ["A".to_owned(), "B".to_owned()].into(), types, edge_key: Some("e".into()) };
-        let (cid, life) = (Cid::of(b""), Generation::FIRST);
+        let (cid, generation) = (Cid::of(b""), Generation::FIRST);
         let node = NodeBlock { key: Some("properties".into()), properties: properties.clone() };
         let version = VersionBlock {
             identity: cid,
             previous: cid,
-            generation: life,
+            generation,
             deleted: false,
             properties: properties.clone(),
         };
@@ -130,8 +130,8 @@ mod tests {
             label: "labels".into(),
             source: cid,
             target: cid,
-            source_generation: life,
-            target_generation: life,
+            source_generation: generation,
+            target_generation: generation,
             properties,
         };
         let blocks = [node.encode_with(&marks), version.encode_with(&marks), edge.encode_with(&marks)];

@@ -1,6 +1,6 @@
 //! Change rows: a partition's versions in timestamp order, from feature level 9.
 //!
-//! | table | key behind it | value |
+//! | table | key suffix | value |
 //! |---|---|---|
 //! | `2d` change | timestamp, log index, identity | 0 for a node or 1 for an edge, then the predecessor's log index if it has one |
 //!
@@ -30,7 +30,7 @@ pub(crate) struct Activation {
 impl Activation {
     /// The timestamp of a version that was written from this entry on. Some older versions have a timestamp too.
     pub(crate) fn timestamp_of(self, when: When) -> Option<Timestamp> {
-        when.number.filter(|_| when.index >= self.index)
+        when.timestamp.filter(|_| when.index >= self.index)
     }
 }
 
@@ -119,7 +119,7 @@ impl ChangeRow {
     /// `None`: the version is older than the activation, and has no row.
     pub(super) fn key(self, group: GroupId, activation: Option<Activation>) -> Option<ChangeKey> {
         let timestamp = if mutant!(ImportDerivesEarlyChangeRows) {
-            activation.and(self.when.number)
+            activation.and(self.when.timestamp)
         } else {
             activation?.timestamp_of(self.when)
         };
@@ -148,7 +148,7 @@ impl ChangeRow {
                 kind: *[Kind::Node, Kind::Edge].get(usize::from(*kind))?,
                 when: When {
                     index: Index(u64::from_be_bytes(*index)),
-                    number: Some(Timestamp(u64::from_be_bytes(*timestamp))),
+                    timestamp: Some(Timestamp(u64::from_be_bytes(*timestamp))),
                     stamp: None,
                 },
                 predecessor: match predecessor {

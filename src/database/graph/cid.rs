@@ -10,7 +10,7 @@ use std::{fmt, str::FromStr, sync::LazyLock};
 use data_encoding::{Encoding, Specification};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// What stands before the digest in the binary form.
+/// The bytes before the digest in the binary form.
 const PREFIX: [u8; 4] = [0x01, 0x71, 0x1e, 0x20];
 static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
     let symbols = "abcdefghijklmnopqrstuvwxyz234567".to_owned();
@@ -23,7 +23,7 @@ const TEXT_CHARACTERS: usize = 58;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cid([u8; 32]);
 
-/// Why something is no CID of this database. Nothing was changed; repeating it will not help.
+/// Why the input is not a valid CID. Nothing was changed; a retry will not help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CidError {
     /// The text does not begin with the multibase letter of lower-case base32.
@@ -80,7 +80,7 @@ impl Cid {
     /// Reads the binary form.
     ///
     /// # Errors
-    /// Where it is not 36 bytes of the one kind used here.
+    /// If the input is not 36 bytes of the supported kind.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CidError> {
         let bytes: &[u8; Self::BYTES] = bytes.try_into().map_err(|_| CidError::BinaryLength(bytes.len()))?;
         let Some((prefix, digest)) = bytes.split_first_chunk::<4>() else {

@@ -1,8 +1,8 @@
-//! The bytes of one log entry of a partition.
+//! The encoding of a partition's log entries.
 //!
-//! `version 01 | kind | …`, numbers little-endian, lengths as 32 bits, properties as a canonical DAG-CBOR
-//! map; drawn in `docs/internals/graph-format.md`. Decoding is strict: whatever decodes encodes to the same bytes,
-//! so a fingerprint of the bytes is a fingerprint of the operation.
+//! The layout is `version 01 | kind | …`, with little-endian integers, 32-bit lengths and properties as a canonical DAG-CBOR map: see
+//! `docs/internals/graph-format.md`. Decoding is strict: an accepted entry encodes to the same bytes, so a fingerprint of the bytes
+//! identifies the operation.
 
 use std::collections::BTreeSet;
 
@@ -19,15 +19,15 @@ use crate::{
 pub(super) const VERSION: u8 = 1;
 const KIND_OPERATION: u8 = 0;
 const KIND_VERIFY: u8 = 1;
-/// No [`Command`]: see [`super::level`].
+/// Not a [`Command`]: see [`super::level`].
 pub(super) const KIND_LEVEL: u8 = 2;
-/// No [`Command`] either: see [`super::transaction`].
+/// Not a [`Command`]: see [`super::transaction`].
 pub(super) const KIND_TRANSACTION: u8 = 3;
-/// Stands before an operation: see [`super::single`].
+/// A prefix of an operation: see [`super::single`].
 pub(super) const KIND_EXTRAS: u8 = 4;
-/// Stands before an entry of a transaction: see [`super::guard`].
-pub(super) const KIND_TERMS: u8 = 5;
-/// Tells a partition of constraints.
+/// A prefix of a transaction's entry: see [`super::guard`].
+pub(super) const KIND_COMMIT_HEADER: u8 = 5;
+/// Defines a partition's constraints.
 pub(super) const KIND_DEFINE: u8 = 6;
 /// A timestamp that the clock advances to, before any other entry. From feature level 9.
 pub(super) const KIND_ADVANCE: u8 = 7;
@@ -48,11 +48,11 @@ const CREATE_EDGE: u8 = 4;
 const UPDATE_EDGE: u8 = 5;
 const DELETE_EDGE: u8 = 6;
 
-/// Names one comparison of the members' states.
+/// Identifies one comparison of the replicas' states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerifyId(pub u64);
 
-/// A client's count of its requests: with the client's id the key of exactly-once execution.
+/// A client's sequence number. With the client id it is the key for deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct RequestId(pub u64);
 
@@ -61,24 +61,24 @@ pub struct RequestId(pub u64);
 pub enum Command {
     /// A change of the graph.
     Execute(Execute),
-    /// Changes nothing; members keep their state at this position for a comparison.
+    /// A no-op at which the replicas capture their state for a comparison.
     Verify(VerifyId),
 }
 
 /// A change of the graph under its exactly-once session.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Execute {
-    /// Who asks.
+    /// The client's id.
     pub client_id: String,
-    /// Which of the client's requests this is.
+    /// The client's sequence number.
     pub request_id: RequestId,
-    /// Every request below this one has been answered to the client: its outcome may be forgotten.
+    /// The client has the responses to all requests below this one, so their outcomes may be dropped.
     pub acked_below: RequestId,
     /// The change.
     pub operation: GraphOperation,
 }
 
-/// A [`Command`] that still lies in its entry.
+/// A [`Command`] that borrows from its log entry.
 pub(super) enum Decoded<'e> {
     Execute(ExecuteRef<'e>),
     Verify(VerifyId),
@@ -99,7 +99,7 @@ impl ExecuteRef<'_> {
     }
 }
 
-/// An operation. The block of a new node is stored as it came, so it is not copied out of its entry first.
+/// An operation. A new node's block is stored verbatim, so it is borrowed from the entry.
 pub(super) enum OperationRef<'e> {
     Node(&'e [u8]),
     Other(GraphOperation),
@@ -127,10 +127,10 @@ impl<'e> OperationRef<'e> {
     }
 }
 
-/// Sixteen bytes of BLAKE3 of an operation: tells a repeat from another operation under the same id.
+/// Sixteen bytes of BLAKE3 of an operation, which distinguish a retry from another operation with the same id.
 pub(crate) type Fingerprint = [u8; 16];
 
-/// Why bytes are no command. Nothing was changed.
+/// Why the bytes are not a command. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// Written by a later version.
@@ -160,7 +160,7 @@ impl Command {
     /// A change under its session.
     ///
     /// # Errors
-    /// Where the client's id is too long.
+    /// If the client's id is too long.
     pub fn execute(
         client_id: impl Into<String>,
         request_id: RequestId,
@@ -189,10 +189,10 @@ impl Command {
         }
     }
 
-    /// Reads a command back.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// Where the bytes are not exactly what [`Command::encode`] writes for an allowed command.
+    /// If the bytes are not exactly what [`Command::encode`] writes for an allowed command.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         Ok(match Decoded::of(bytes)? {
             Decoded::Verify(id) => Self::Verify(id),
@@ -234,7 +234,7 @@ impl<'e> Decoded<'e> {
     }
 }
 
-/// How an entry under a session begins, with room for what stands behind it.
+/// The session header of an entry, with capacity for the payload.
 pub(super) fn session_bytes(
     kind: u8,
     client_id: &str,
@@ -250,7 +250,7 @@ pub(super) fn session_bytes(
     out
 }
 
-/// An entry with something before it.
+/// Prepends a prefix to an entry.
 pub(super) fn prefixed(kind: u8, prefix: &impl serde::Serialize, entry: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(32 + entry.len());
     out.extend_from_slice(&[VERSION, kind]);
@@ -259,7 +259,7 @@ pub(super) fn prefixed(kind: u8, prefix: &impl serde::Serialize, entry: &[u8]) -
     out.into()
 }
 
-/// Takes both apart.
+/// The inverse of [`prefixed`].
 pub(super) fn split_prefix<'e, T: serde::Deserialize<'e>>(
     kind: u8,
     entry: &'e [u8],
@@ -267,7 +267,7 @@ pub(super) fn split_prefix<'e, T: serde::Deserialize<'e>>(
     postcard::take_from_bytes(entry.strip_prefix(&[VERSION, kind])?).ok()
 }
 
-/// The session of such an entry, and what stands behind it.
+/// Splits an entry into its session header and its payload.
 pub(super) fn split_session(kind: u8, entry: &[u8]) -> Option<(&str, RequestId, RequestId, &[u8])> {
     let mut input = Input { rest: entry.strip_prefix(&[VERSION, kind])? };
     let client_id = input.text(CLIENT_ID_BYTES_MAX).ok()?;
@@ -275,16 +275,15 @@ pub(super) fn split_session(kind: u8, entry: &[u8]) -> Option<(&str, RequestId, 
     Some((client_id, RequestId(request_id), RequestId(acked_below), input.rest))
 }
 
-/// The target's generation stands last in what is done to an edge and is left out: see
-/// [`GraphOperation::CreateEdge`].
+/// Omits the target's generation, the last field of an edge operation: see [`GraphOperation::CreateEdge`].
 fn fingerprint(operation: &[u8]) -> Fingerprint {
     let covered = match operation {
         [CREATE_EDGE | UPDATE_EDGE | DELETE_EDGE, ..] => &operation[..operation.len().saturating_sub(8)],
         _ => operation,
     };
-    let mut print = Fingerprint::default();
-    print.copy_from_slice(&blake3::hash(covered).as_bytes()[..16]);
-    print
+    let mut fingerprint = Fingerprint::default();
+    fingerprint.copy_from_slice(&blake3::hash(covered).as_bytes()[..16]);
+    fingerprint
 }
 
 impl GraphOperation {
@@ -300,7 +299,7 @@ impl GraphOperation {
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         match self {
-            // The common case is a sum; the others are rare enough to be encoded for it.
+            // Only the common case is computed; the others are rare enough to be encoded and measured.
             Self::CreateNode { block } => 5 + block.len(),
             Self::DeleteNode { .. } => 33,
             Self::DeleteEdge { .. } => 41,

@@ -1,6 +1,6 @@
 //! Commit identities, from feature level 10: which commit and which user a version belongs to.
 //!
-//! | table | key behind it | value |
+//! | table | key suffix | value |
 //! |---|---|---|
 //! | `37` user | XXH3-64 of the name | the name |
 
@@ -24,17 +24,17 @@ use crate::{
 /// Bits of a serial number that hold the group.
 const GROUP_BITS: u32 = 17;
 
-/// The name of a commit, the same on all replicas and after a restore.
+/// The id of a commit, the same on all replicas and after a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitId {
     /// The commit timestamp.
     pub timestamp: Timestamp,
-    /// Tells the commits at one timestamp apart. 0: a two-phase commit.
+    /// Distinguishes commits with the same timestamp. 0: a two-phase commit.
     pub serial: u64,
 }
 
 impl CommitId {
-    /// What the text of every commit begins with.
+    /// The prefix of the text form.
     pub const PREFIX: &str = "commit:";
 }
 
@@ -92,10 +92,10 @@ fn user_key(group: GroupId, user: u64) -> Vec<u8> {
     rows::key(group, USER, &[&user.to_be_bytes()])
 }
 
-/// What precedes an entry that writes versions or intents. A partition below feature level 10 ignores it.
+/// The prefix of an entry that writes versions or intents. A partition below feature level 10 ignores it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preamble<'a> {
-    /// Who commits. Empty: no user.
+    /// The committing user, or empty.
     pub user: &'a str,
     /// An issued timestamp, to which the clock rises. For a new edge: one that was known before its target was checked.
     pub known: Timestamp,

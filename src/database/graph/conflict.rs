@@ -24,9 +24,9 @@ use super::{
     stored::Stored,
 };
 
-/// Every living node has this key.
+/// Every live node has this key.
 pub const NODE: ConflictKey = ConflictKey::broad(1);
-/// Every living edge has this key.
+/// Every live edge has this key.
 pub const EDGE: ConflictKey = ConflictKey::broad(2);
 /// The deletion of a node has this key.
 const DETACHED: ConflictKey = ConflictKey::broad(3);
@@ -86,8 +86,8 @@ fn narrow(kind: u8, parts: &[&[u8]]) -> ConflictKey {
 }
 
 /// Reports the predicates of a read.
-pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
-    match question {
+pub(super) fn predicates(operation: &ReadOp, add: &mut dyn FnMut(Predicate)) {
+    match operation {
         ReadOp::Nodes(nodes) => nodes.iter().for_each(|node| add(vec![NODE, identity(node)])),
         ReadOp::Edges(edges) => edges.iter().for_each(|edge| add(vec![EDGE, identity(edge)])),
         ReadOp::NodesLike(filters) => filters.iter().for_each(|filter| add(passing(NODE, filter))),
@@ -101,7 +101,7 @@ pub(super) fn predicates(question: &ReadOp, add: &mut dyn FnMut(Predicate)) {
         ReadOp::Names { of_edges: false } => add(vec![NODE]),
         ReadOp::Names { of_edges: true } => [EDGE, DETACHED].into_iter().for_each(|key| add(vec![key])),
         ReadOp::Changes(_) | ReadOp::History(_) => add(Vec::new()),
-        // An id has no conflict key: whoever seeks one records the entity that it finds, or else a scan.
+        // An id has no conflict key: a seek by id records the entity that it finds, or else a scan.
         ReadOp::Record(_) | ReadOp::Conflicts(_) | ReadOp::Candidates(_) | ReadOp::NumericIds(_) => {}
     }
 }

@@ -1,6 +1,6 @@
-//! What a graph holds, whatever rows it has in a store: the blocks of each entity, oldest first, and the sessions.
+//! The logical contents of a graph, independent of its row layout: each entity's blocks, oldest first, and the sessions.
 //!
-//! From feature level 2 on digests and snapshots are of this. `docs/internals/graph-format.md` says how it is written.
+//! From feature level 2, digests and snapshots cover the contents. `docs/internals/graph-format.md` has the encoding.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -22,7 +22,7 @@ use crate::{
     stored::{Builder, Rows},
 };
 
-/// Whether a row is part of what a graph holds as it is.
+/// Whether a row is an item of the contents verbatim.
 pub(super) fn is_plain(key: &[u8]) -> bool {
     rows::table_of(key).is_some_and(|table| matches!(table, COUNTERS | LEVEL | HORIZON) || table >= SESSION)
 }
@@ -33,11 +33,11 @@ pub(super) fn split_key(key: &[u8]) -> Option<(&[u8], Index)> {
     matches!(rows::table_of(entity), Some(NODE | OUT)).then_some((entity, Index(u64::from_be_bytes(*index))))
 }
 
-/// What an item adds to the digest.
+/// An item's contribution to the digest.
 pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
     match split_key(key) {
         Some((entity, index)) => {
-            // What cannot be read is found by whoever takes it.
+            // The importer reports a malformed item.
             let item = VersionItem::parse(value).unwrap_or_default();
             version_sum(Cid::of(item.block), item.when(index)).wrapping_add(id_sum(entity, item.id))
         }
@@ -45,7 +45,7 @@ pub(super) fn sum(key: &[u8], value: &[u8]) -> u128 {
     }
 }
 
-/// Shows all items behind a key, in order.
+/// Visits all items after a key, in order.
 pub(super) fn scan(
     view: &dyn ReadView,
     group: GroupId,
@@ -65,7 +65,7 @@ pub(super) fn scan(
     plain(view, group, SESSION..=u8::MAX, after, visit).map(|_| ())
 }
 
-/// Shows the rows of these tables behind a key.
+/// Visits the rows of these tables after a key.
 pub(super) fn plain(
     view: &dyn ReadView,
     group: GroupId,
@@ -89,7 +89,7 @@ pub(super) fn plain(
     Ok(flow)
 }
 
-/// Shows the versions of all entities of a table: what others have followed lies apart, in the same order.
+/// Visits all versions of a table's entities. Superseded versions are in the history table, in the same order.
 fn versions(
     view: &dyn ReadView,
     group: GroupId,
@@ -99,7 +99,7 @@ fn versions(
 ) -> Result<ControlFlow<()>, StoreError> {
     let mut range = KeyRange::prefix(&rows::key(group, table, &[]));
     if let Some(after) = after.filter(|after| **after >= range.start[..]) {
-        // The entity of the last version may have others.
+        // The last visited entity may have more versions.
         range.start = split_key(after).map_or(after, |(entity, _)| entity).to_vec();
         if range.is_empty() {
             return Ok(ControlFlow::Continue(()));
@@ -116,11 +116,11 @@ fn versions(
     let mut entity = |key: &[u8], row: &[u8]| -> Result<ControlFlow<()>, StoreError> {
         let (head, block) = Head::split(key, row)?;
         let (mut id, mut origin) = (head.id, Origin::of(&head));
-        let mut show = |when: When, block: &[u8]| {
+        let mut on_row = |when: When, block: &[u8]| {
             version_key.clear();
             version_key.extend_from_slice(key);
             version_key.extend_from_slice(&when.index.0.to_be_bytes());
-            // A page that resumes within an entity meets the last shown version first, so these are not repeated.
+            // A page that resumes within an entity skips the last visited version first, so these are not repeated.
             let (id, origin) = (id.take(), origin.take());
             if after.is_some_and(|after| version_key.as_slice() <= after) {
                 return ControlFlow::Continue(());
@@ -135,12 +135,12 @@ fn versions(
             while let Some((place, row)) = history.next_with(&prefix)? {
                 let index = rows::parse_history_key(&place)?;
                 let (when, block) = shared_values::read(key, index, &row, &mut |key| view.get(key))?;
-                if show(when, &block).is_break() {
+                if on_row(when, &block).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
         }
-        Ok(show(head.when(), &block))
+        Ok(on_row(head.when(), &block))
     };
     view.scan(&range, Order::Ascending, &mut |key, row| {
         flow = entity(key, row).unwrap_or_else(|error| {
@@ -152,11 +152,10 @@ fn versions(
     failure.map_or(Ok(flow), Err)
 }
 
-/// Adds up what a graph holds, and finds out whether its rows are those that follow from it. Returns the digest, and how
-/// many items there are.
+/// Recomputes the digest of the contents, and checks that the stored rows are those derived from them. Also returns the item count.
 ///
 /// # Errors
-/// Where the store fails, or a row is not what it must be.
+/// If the store fails or a row is inconsistent.
 pub(super) fn audit(view: &dyn ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let (mut digest, mut items, mut failure) = (0_u128, 0, None);
     let mut builder = Builder::new(group, false);
@@ -203,7 +202,7 @@ pub(super) fn audit(view: &dyn ReadView, group: GroupId) -> Result<(u128, u64), 
     }
 }
 
-/// The sum of the rows that there should be.
+/// The checksum of the expected rows.
 #[derive(Default)]
 struct Expected {
     sum: u128,
@@ -242,7 +241,7 @@ impl Rows for Expected {
     }
 }
 
-/// Whether a key of a snapshot can be that of an item.
+/// Whether a snapshot key is valid for an item.
 pub(super) fn is_item(key: &[u8]) -> bool {
     is_plain(key) || (split_key(key).is_some() && key.len() > KEY_PREFIX + 32)
 }

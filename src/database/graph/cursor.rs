@@ -1,4 +1,4 @@
-//! Rows in order for whoever reads several ranges side by side.
+//! A buffered iterator over a key range, for reading several ranges in step.
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
@@ -7,13 +7,12 @@ use kotoba_store::graph_store::{KeyRange, Order, ReadView, StoreError};
 
 /// Rows of the first read. Each further one doubles that, so a short page does not pay for a long read-ahead.
 const ROWS_FIRST: usize = 16;
-/// Rows that are read at a time at most, and about how many bytes.
+/// Limits of one read, in rows and approximate bytes.
 const ROWS: usize = 256;
 const BYTES: usize = 256 << 10;
 
 pub(crate) type Row = (Vec<u8>, Bytes);
 
-/// Reads a range, some rows at a time.
 pub(crate) struct Cursor<'v> {
     view: &'v dyn ReadView,
     range: KeyRange,
@@ -27,7 +26,6 @@ impl<'v> Cursor<'v> {
         Self { view, range, rows: VecDeque::new(), read_ahead: ROWS_FIRST, is_at_end: false }
     }
 
-    /// The next row, which stays the next one.
     pub(crate) fn peek(&mut self) -> Result<Option<&Row>, StoreError> {
         if self.rows.is_empty() && !self.is_at_end {
             self.fill()?;
@@ -40,7 +38,7 @@ impl<'v> Cursor<'v> {
         Ok(self.rows.pop_front())
     }
 
-    /// The next row, where its key begins so.
+    /// The next row, if its key has this prefix.
     pub(crate) fn next_with(&mut self, prefix: &[u8]) -> Result<Option<Row>, StoreError> {
         match self.peek()? {
             Some((key, _)) if key.starts_with(prefix) => self.next(),
@@ -48,7 +46,7 @@ impl<'v> Cursor<'v> {
         }
     }
 
-    /// Leaves out all rows before a key.
+    /// Skips all rows before a key.
     pub(crate) fn skip_to(&mut self, key: &[u8]) {
         let is_behind = self.rows.back().is_none_or(|(last, _)| last.as_slice() < key);
         if is_behind {

@@ -1,7 +1,7 @@
-//! Cuts a partition's snapshot at a timestamp, which makes the files of a backup one state of the cluster.
+//! Cuts a partition's snapshot at a timestamp, so that the files of a backup form a consistent state of the cluster.
 //!
-//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that timestamp was
-//! admitted and had waited for the intents of that moment, or be [complete below](complete_below) the timestamp.
+//! A snapshot has all versions, so it holds every earlier state too. It must have been taken after a reader at that timestamp was admitted
+//! and had waited for the existing intents, or be [complete below](complete_below) the timestamp.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use crate::{
     guard::Defined,
     history::{Horizon, check_snapshot},
     level,
-    mvcc::ends_life,
+    mvcc::is_tombstone,
     rows::{
         self, CLOCK, GUARD, HELD, HORIZON, INTENT, KEY_PREFIX, LEVEL, NODE, OUT, OUTCOME, RECORD, SESSION,
         VersionItem,
@@ -51,7 +51,7 @@ pub struct Cut {
     /// The timestamp of the cut. `None`: everything stays.
     below: Option<Timestamp>,
     /// The log index at which the clock reached the cut.
-    unseen: Option<Index>,
+    invisible_from: Option<Index>,
     /// Outcomes of operations that are left out, and how many of them each client has: their retries execute again.
     outcomes: BTreeSet<Vec<u8>>,
     clients: BTreeMap<Vec<u8>, u32>,
@@ -78,15 +78,15 @@ impl Cut {
                     let outcome = value.get(size_of::<Fingerprint>()..).and_then(Report::decode);
                     let Some((Ok(receipt), report)) = outcome else { return Ok(()) };
                     // The clock, which decides for outcomes without a timestamp, comes later in the snapshot.
-                    let number = report.change.map(|_| report.number);
-                    if below.is_some_and(|below| number.is_none_or(|number| number >= below)) {
-                        outcomes.push((key, receipt.index, number));
+                    let timestamp = report.change.map(|_| report.number);
+                    if below.is_some_and(|below| timestamp.is_none_or(|timestamp| timestamp >= below)) {
+                        outcomes.push((key, receipt.index, timestamp));
                     }
                 }
                 Some(CLOCK) => {
                     cut.clock = parse_clock(value)?;
-                    if cut.unseen.is_none() && below.is_some_and(|below| cut.clock >= below) {
-                        cut.unseen = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
+                    if cut.invisible_from.is_none() && below.is_some_and(|below| cut.clock >= below) {
+                        cut.invisible_from = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
                     }
                 }
                 Some(LEVEL) => {
@@ -102,7 +102,7 @@ impl Cut {
                     let item = VersionItem::parse(value)?;
                     if was_erased_below(below, &item)
                         && item.timestamp >= Some(below)
-                        && !ends_life(item.block)
+                        && !is_tombstone(item.block)
                     {
                         *(if table == NODE { &mut cut.erased_nodes } else { &mut cut.erased_edges }) += 1;
                     }
@@ -111,8 +111,8 @@ impl Cut {
             }
             Ok(())
         })?;
-        for (key, index, number) in outcomes {
-            if cut.is_later(index, number) {
+        for (key, index, timestamp) in outcomes {
+            if cut.is_later(index, timestamp) {
                 let client = key.get(KEY_PREFIX..KEY_PREFIX + 16).unwrap_or_default();
                 *cut.clients.entry(client.to_vec()).or_default() += 1;
                 cut.outcomes.insert(key);
@@ -136,10 +136,10 @@ impl Cut {
         Ok(count)
     }
 
-    fn is_later(&self, index: Index, number: Option<Timestamp>) -> bool {
-        match number {
-            Some(number) => self.below.is_some_and(|below| number >= below),
-            None => self.unseen.is_some_and(|unseen| index >= unseen),
+    fn is_later(&self, index: Index, timestamp: Option<Timestamp>) -> bool {
+        match timestamp {
+            Some(timestamp) => self.below.is_some_and(|below| timestamp >= below),
+            None => self.invisible_from.is_some_and(|invisible_from| index >= invisible_from),
         }
     }
 
@@ -164,7 +164,7 @@ impl Cut {
 
 /// The earliest remaining version of an erased node stays, and so does a tombstone: edges need them, and they keep the generation.
 pub(crate) fn outlives_cut(below: Timestamp, table: Option<u8>, item: &VersionItem<'_>) -> bool {
-    was_erased_below(below, item) && (table == Some(NODE) || ends_life(item.block))
+    was_erased_below(below, item) && (table == Some(NODE) || is_tombstone(item.block))
 }
 
 /// Whether the oldest version of an entity may have lost a predecessor below a timestamp.

@@ -1,9 +1,8 @@
 //! Canonical DAG-CBOR, written and read strictly.
 //!
-//! A block has exactly one encoding (ipld.io, DAG-CBOR specification): shortest integers, 64-bit floats,
-//! definite lengths, text keys sorted by length and then by bytes, links as tag 42. The reader refuses
-//! everything else, so bytes that it accepts can be hashed as they are. Written by hand because the
-//! check must run over every operation on every replica without building the values it checks.
+//! A block has exactly one encoding (ipld.io, DAG-CBOR specification): shortest integers, 64-bit floats, definite lengths, text keys sorted
+//! by length and then by bytes, links as tag 42. The reader rejects everything else, so accepted bytes can be hashed verbatim. The codec is
+//! hand-written because every replica checks every operation, and must not build the values to do so.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +27,7 @@ const TRUE: u8 = 0xf5;
 const NULL: u8 = 0xf6;
 const FLOAT_64: u8 = 0xfb;
 
-/// Why bytes are no canonical DAG-CBOR of this data model. Nothing was changed.
+/// Why the bytes are not canonical DAG-CBOR of this data model. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not canonical DAG-CBOR at byte {at}: {fault}")]
 pub struct DagCborError {
@@ -68,7 +67,7 @@ pub enum DagCborFault {
     /// A tag or simple value outside the data model.
     #[error("an item is outside the data model")]
     Unsupported,
-    /// A link that is no CID of this database.
+    /// A link that is not a supported CID.
     #[error("a link is no CIDv1 of dag-cbor and blake3-256")]
     Link,
     /// Nesting beyond the limit.
@@ -144,7 +143,7 @@ impl Writer {
     pub(crate) fn link(&mut self, cid: Cid) {
         self.head(TAG, TAG_LINK);
         self.head(BYTES, Cid::BYTES as u64 + 1);
-        // The multibase prefix of "binary, as it is".
+        // The identity multibase prefix.
         self.bytes.push(0);
         self.bytes.extend_from_slice(&cid.to_bytes());
     }
@@ -197,7 +196,7 @@ impl Writer {
     }
 }
 
-/// Reads items of a block, refusing whatever is not canonical.
+/// A decoder that rejects non-canonical input.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
@@ -253,7 +252,7 @@ impl<'a> Reader<'a> {
         if first & 31 < 24 { Ok((first >> 5, u64::from(first & 31))) } else { self.long_head(first) }
     }
 
-    /// The same where the number follows the first byte.
+    /// Like `head`, when the number follows the first byte.
     fn long_head(&mut self, first: u8) -> Result<(u8, u64), DagCborError> {
         let (number, shortest) = match first & 31 {
             24 => {
@@ -356,7 +355,7 @@ impl<'a> Reader<'a> {
         if self.takes_key(name)? { Ok(()) } else { self.fault(DagCborFault::Unexpected) }
     }
 
-    /// Takes this key if it comes next.
+    /// Consumes this key if it comes next.
     #[inline]
     pub(crate) fn takes_key(&mut self, name: &str) -> Result<bool, DagCborError> {
         // Inlined for a short constant, this compares a word or two.
@@ -448,7 +447,7 @@ impl<'a> Reader<'a> {
             TAG => self.link_of(number).map(Value::Link),
             _ if depth == 0 => self.fault(DagCborFault::TooDeep),
             ARRAY => {
-                // No capacity from a number that a remote chose: the items must really be there.
+                // The length is untrusted, so nothing is preallocated.
                 let mut items = Vec::new();
                 for _ in 0..number {
                     items.push(self.value_within(depth - 1)?);

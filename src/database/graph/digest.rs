@@ -1,9 +1,8 @@
-//! The state digest of a group: equal states, equal digests, whatever the path.
+//! The state digest of a group: an incremental, order-independent hash.
 //!
-//! Each item of the state counts as 128 bits of BLAKE3; the digest is their wrapping sum. A sum does not depend on
-//! order, so a batch changes it by what it touches, and replicas that cut the same log into different batches agree. It
-//! finds accidents (a wrong apply, a flipped bit), not forgery. What the items are depends on the feature level: see
-//! `docs/internals/graph-format.md`.
+//! The digest is the wrapping sum of 128 bits of BLAKE3 for each item of the state. So a batch updates it from the rows that it touches,
+//! and replicas that batch the same log differently agree. It detects accidents (an apply bug, a flipped bit), not forgery. The items
+//! depend on the feature level: see `docs/internals/graph-format.md`.
 
 use std::ops::ControlFlow;
 
@@ -18,20 +17,20 @@ use crate::{
     rows::{APPLIED, Applied, IMPORTING, LAYOUT, OUTCOME, SESSION, When, applied, group_prefix, table_of},
 };
 
-/// Sessions, outcomes and most indexed values have fewer.
+/// Sessions, outcomes and most indexed values are shorter.
 const SHORT_INPUT_BYTES: usize = 192;
 
-/// What one row adds to the digest. `key` is the whole key; its group does not count.
+/// A row's contribution to the digest. `key` is the whole key; its group prefix is ignored.
 #[doc(hidden)]
 pub fn row_sum(key: &[u8], value: &[u8]) -> u128 {
     let key = &key[4..];
     u128::from_le_bytes(short_hash(&[&(key.len() as u32).to_le_bytes(), key, value]))
 }
 
-/// The first 16 bytes of BLAKE3 of some parts, one behind the other.
+/// The first 16 bytes of BLAKE3 of the concatenated parts.
 #[inline]
 pub(crate) fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
-    // A hasher is two kilobytes to set up.
+    // A streaming hasher initializes two kilobytes.
     let hash = match [0; SHORT_INPUT_BYTES].get_mut(..parts.iter().map(|part| part.len()).sum()) {
         Some(input) => {
             let mut rest = &mut *input;
@@ -43,20 +42,20 @@ pub(crate) fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
     *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
 }
 
-/// What a version of an entity adds to the digest of the contents. Its CID stands for its block.
-pub(crate) fn version_sum(version: Cid, When { index, number, .. }: When) -> u128 {
+/// A version's contribution to the content digest. Its CID represents its block.
+pub(crate) fn version_sum(version: Cid, When { index, timestamp, .. }: When) -> u128 {
     let mut item = [0; 48];
     item[..32].copy_from_slice(version.digest());
     item[32..40].copy_from_slice(&index.0.to_le_bytes());
-    let length = number.map_or(40, |number| {
-        item[40..].copy_from_slice(&number.0.to_le_bytes());
+    let length = timestamp.map_or(40, |timestamp| {
+        item[40..].copy_from_slice(&timestamp.0.to_le_bytes());
         48
     });
     let hash = blake3::hash(&item[..length]);
     u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
-/// What an entity's stored numeric id adds to the digest. The entity's key ends with its identity, which is a hash already.
+/// A stored numeric id's contribution to the digest. The entity's key ends with its identity, which is a hash already.
 pub(crate) fn id_sum(entity: &[u8], id: Option<i64>) -> u128 {
     let factor = entity.last_chunk().copied().map_or(0, u128::from_le_bytes) | 1;
     id.map_or(0, |id| factor.wrapping_mul(u128::from(id.cast_unsigned()) + 1))
@@ -68,11 +67,10 @@ pub(crate) fn counts(key: &[u8]) -> bool {
     !forgotten && !matches!(table_of(key), None | Some(APPLIED | IMPORTING | LAYOUT))
 }
 
-/// The digest of a group computed from all it holds, and how many items that are: what the incremental one must
-/// equal.
+/// Recomputes a group's digest, which must equal the incremental one. Also returns the item count.
 ///
 /// # Errors
-/// Where the store fails, or rows contradict each other.
+/// If the store fails, or rows contradict each other.
 pub fn full_digest(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), StoreError> {
     let state = State::of(view, group)?;
     if state != State::Rows {
@@ -96,12 +94,11 @@ pub fn full_digest(view: &impl ReadView, group: GroupId) -> Result<(u128, u64), 
     Ok((digest, rows))
 }
 
-/// Changes rows of a group together with its applied position, keeping the digest right: for state machines
-/// with few rows, like the meta group's. Keys are whole keys of this group and of no table below `02`; what
-/// is committed here can be shipped by [`crate::snapshot`].
+/// Atomically writes a group's rows, applied position and digest, for state machines with few rows, like the meta group's. Keys must be
+/// whole keys of this group, in table `02` or above. The state can be shipped by [`crate::snapshot`].
 ///
 /// # Errors
-/// Where the store fails: see [`GraphStore::commit`].
+/// If the store fails: see [`GraphStore::commit`].
 pub fn commit_rows<S: GraphStore>(
     store: &S,
     group: GroupId,
@@ -127,7 +124,7 @@ pub fn commit_rows<S: GraphStore>(
     Ok(applied)
 }
 
-/// One item of a state as a comparison of replicas sees it.
+/// One item of a state, for comparing replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateRow {
     /// The key within the group.
@@ -136,11 +133,11 @@ pub struct StateRow {
     pub value_hash: [u8; 32],
 }
 
-/// Up to `limit` items of a group's state behind `after_key` (a key within the group; `None`: from the
-/// start), in key order. Fewer than `limit`: there are no more.
+/// Up to `limit` items of a group's state after `after_key` (a key within the group; `None`: from the start), in key order. A shorter
+/// result is the last.
 ///
 /// # Errors
-/// Where the store fails.
+/// If the store fails.
 pub fn state_rows(
     view: &impl ReadView,
     group: GroupId,

@@ -40,12 +40,12 @@ pub trait Sink {
     fn remove_edge(&mut self, edge: &Found);
 }
 
-/// A read that the caller serves at the round's timestamp, resolving the locks that it meets.
+/// A read that the caller serves at the round's timestamp, resolving any locks.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Where it goes.
+    /// The partition to read.
     pub partition: GroupId,
-    /// What it asks.
+    /// The read operation.
     pub question: Arc<ReadOp>,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
@@ -151,7 +151,7 @@ impl<S: Sink> ProjectionRefresher<S> {
         self.edge_requests.push_back(Request::new(partition, edges, bound!(PAGE_ROWS, 2)));
     }
 
-    /// The requests to send together next, once all earlier ones are answered. None: the round is complete.
+    /// The next batch of requests, once all earlier ones are answered. Empty: the round is complete.
     pub fn next_requests(&mut self, partition_of: impl Fn(&Identity) -> GroupId) -> Vec<Request> {
         if self.requests.is_empty() && !self.unknown_targets.is_empty() {
             let mut targets = BTreeMap::<GroupId, Vec<Identity>>::new();

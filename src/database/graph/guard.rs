@@ -1,4 +1,4 @@
-//! Constraints in a partition: it accepts no write that was not checked against them.
+//! Constraint enforcement in a partition, which rejects unchecked writes.
 //!
 //! Coordinators do the checking, by reads of their transactions. Each partition knows the version of the constraints and which
 //! properties they cover. It refuses transactions that were checked against an earlier version, and returns single writes that change
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Block, Change, Cid, Receipt, RequestId,
-    command::{self, Fingerprint, KIND_DEFINE, KIND_TERMS},
+    command::{self, Fingerprint, KIND_DEFINE, KIND_COMMIT_HEADER},
     machine::Applying,
     rows::{self, GUARD, INTENT},
     session::{Admission, Request, Sessions},
@@ -52,7 +52,7 @@ pub struct CommitHeader {
 pub struct Operation {
     pub(super) client_id: String,
     pub(super) request_id: u64,
-    pub(super) print: Fingerprint,
+    pub(super) fingerprint: Fingerprint,
     /// The node or edge.
     pub identity: [u8; 32],
     pub(super) version: [u8; 32],
@@ -68,7 +68,7 @@ pub struct Deferred {
     pub block: Vec<u8>,
 }
 
-/// Where the edge of a [`Deferred`] write is. It follows that in a report.
+/// The label and endpoints of a [`Deferred`] edge write. A report encodes it after the write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeferredEdge {
     pub label: String,
@@ -101,15 +101,15 @@ impl Operation {
     }
 
     fn request(&self) -> Request<'_> {
-        Request::new(&self.client_id, RequestId(self.request_id), RequestId(0), self.print)
+        Request::new(&self.client_id, RequestId(self.request_id), RequestId(0), self.fingerprint)
     }
 }
 
 impl CommitHeader {
-    /// Prefixes an entry with these terms. Without constraints the bytes are those of feature level 3.
+    /// Prefixes an entry with this header. Without constraints the bytes are those of feature level 3.
     #[must_use]
     pub fn before(&self, entry: Bytes) -> Bytes {
-        if *self == Self::default() { entry } else { command::prefixed(KIND_TERMS, self, &entry) }
+        if *self == Self::default() { entry } else { command::prefixed(KIND_COMMIT_HEADER, self, &entry) }
     }
 }
 
@@ -121,14 +121,14 @@ impl ConstraintSet {
         command::prefixed(KIND_DEFINE, self, &[])
     }
 
-    /// What stands for the type of edges in [`Self::watched`]. From feature level 9.
+    /// The label that represents an edge type in [`Self::watched`]. From feature level 9.
     #[must_use]
     pub fn edge_label(name: &str) -> String {
         format!("\0{name}")
     }
 
     /// Whether the next block of a node, or of an edge of some type, has to be checked.
-    pub(super) fn stops(
+    pub(super) fn requires_check(
         &self,
         edge: Option<&str>,
         before: Option<&[u8]>,
@@ -202,20 +202,20 @@ impl Applying<'_> {
         Ok(Outcome::Done)
     }
 
-    /// Applies an entry of a transaction, if its terms allow it.
-    pub(super) fn on_terms(
+    /// Applies a transaction's entry, if its header allows it.
+    pub(super) fn apply_with_header(
         &mut self,
         sessions: &mut Sessions,
-        terms: &CommitHeader,
+        header: &CommitHeader,
         entry: Entry,
     ) -> Result<Outcome, StoreError> {
         let writes = matches!(entry, Entry::Write { .. } | Entry::Lock { .. } | Entry::Stage { .. })
             || entry.is_one_phase() && !mutant!(OnePhaseAcceptsOldCatalogue);
-        if writes && terms.version < self.defined.guard.version {
+        if writes && header.version < self.defined.guard.version {
             return Ok(Outcome::Refused);
         }
         let index = self.index;
-        for operation in &terms.operations {
+        for operation in &header.operations {
             // Exactly once: the client may have retried the operation through another node.
             if let Admission::Answer(_) = sessions.admit(&mut self.overlay, &operation.request(), index)? {
                 let Entry::Commit { attempt, .. } = entry else { return Ok(Outcome::Refused) };
@@ -224,15 +224,15 @@ impl Applying<'_> {
         }
         self.preload(&entry)?;
         let outcome = txn::apply(self, self.group.local(), entry)?;
-        let (Outcome::Committed(number) | Outcome::Decided(Some(number))) = outcome else {
+        let (Outcome::Committed(timestamp) | Outcome::Decided(Some(timestamp))) = outcome else {
             return Ok(outcome);
         };
-        for operation in &terms.operations {
+        for operation in &header.operations {
             let request = operation.request();
             // The previous operation may have filled the session.
             if let Admission::New = sessions.admit(&mut self.overlay, &request, index)? {
                 let [cid, version] = [operation.identity, operation.version].map(Cid::from_digest);
-                let report = Report { change: Some(operation.change), number, ..Report::default() };
+                let report = Report { change: Some(operation.change), number: timestamp, ..Report::default() };
                 let encode = |out: &mut Vec<u8>| report.encode(&Ok(Receipt { cid, version, index }), out);
                 sessions.remember(&mut self.overlay, &request, index, encode);
             }

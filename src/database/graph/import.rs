@@ -81,7 +81,7 @@ impl Applying<'_> {
             }
             match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
                 Some(stored) if stored.head.version.is_none() => {}
-                None if !self.defined.guard.stops(edge.as_ref().map(|edge| &*edge.label), None, block)? => {
+                None if !self.defined.guard.requires_check(edge.as_ref().map(|edge| &*edge.label), None, block)? => {
                     new.extend(seen.insert(cid).then_some((cid, block, edge)));
                 }
                 _ => return Ok(Outcome::Refused),
@@ -106,7 +106,7 @@ impl Applying<'_> {
                 );
             } else {
                 Stored::write_node(self.group, cid, block, creation, &mut self.overlay, &mut self.sums);
-                self.living.add(cid);
+                self.live_nodes.add(cid);
             }
             self.log_change(cid, if edge.is_some() { Kind::Edge } else { Kind::Node }, when, None);
         }

@@ -1,6 +1,6 @@
-//! The label index and the property index: rows that follow from the blocks of nodes with labels.
+//! The label and property indexes: secondary indexes derived from the blocks of labelled nodes.
 //!
-//! | table | key behind it | finds |
+//! | table | key suffix | finds |
 //! |---|---|---|
 //! | `2a` labelled | label, identity | nodes that have a label |
 //! | `2b` valued | property, 16 bytes for its value, identity | nodes with labels that have a value |
@@ -102,17 +102,17 @@ pub(super) fn for_each_change(
     }
 }
 
-/// Where the nodes of a label are.
+/// The key prefix of a label's nodes.
 pub(super) fn labelled(group: GroupId, label: &str) -> Vec<u8> {
     rows::key(group, LABELLED, &[&label_part(label)])
 }
 
-/// Where the nodes are that have this value. Nothing where no row is made for it.
+/// The key prefix of the nodes with this value. `None` if the name is too long to be indexed.
 pub(super) fn valued(group: GroupId, name: &str, value: &ValueHash) -> Option<Vec<u8>> {
     (name.len() <= LABEL_BYTES_MAX).then(|| rows::key(group, VALUED, &[&label_part(name), value]))
 }
 
-/// Where the retired rows of a prefix are.
+/// The key prefix of a prefix's retired rows.
 pub(super) fn retired(prefix: &[u8]) -> Vec<u8> {
     let (group, rest) = prefix.split_at(KEY_PREFIX - 1);
     [group, &[RETIRED], rest].concat()
@@ -139,7 +139,7 @@ pub(super) fn retired_since(prefix: &[u8], timestamp: Timestamp) -> KeyRange {
 /// The hash of a property value, which indexes store in its place.
 pub type ValueHash = [u8; 16];
 
-/// What stands for a text, number or truth, and for its kind where that is another one. `1` and `1.0` are equal.
+/// Hashes a string, number or boolean together with its type tag, if any. `1` and `1.0` are equal.
 #[must_use]
 pub fn brief(value: &Value, kind: Option<&str>) -> Option<ValueHash> {
     let (tag, bytes): (u8, &[u8]) = match value {
@@ -154,14 +154,14 @@ pub fn brief(value: &Value, kind: Option<&str>) -> Option<ValueHash> {
     };
     Some(match kind {
         None => short_hash(&[&[tag], bytes]),
-        // Behind what may be any text there must be no doubt where it begins.
+        // The tag follows arbitrary text, so its length makes the input unambiguous.
         Some(kind) => {
             short_hash(&[&[tag], bytes, b"\0", kind.as_bytes(), &(kind.len() as u64).to_le_bytes()])
         }
     })
 }
 
-/// The whole number that a float is, where it is one.
+/// The integer that equals a float, if there is one.
 #[expect(clippy::cast_possible_truncation, reason = "it was just found to be in range")]
 fn whole(number: f64) -> Option<i64> {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0;

@@ -1,8 +1,7 @@
-//! Values as DAG-JSON (ipld.io, DAG-JSON specification), the form people and files use.
+//! Converts between values and DAG-JSON (ipld.io, DAG-JSON specification), the format for users and files.
 //!
-//! `{"/":"b…"}` is a link, `{"/":{"bytes":"…"}}` bytes in base64 without padding; `1` is an Int and `1.0` a
-//! Float. Where a text could be read in two ways, it is refused: integers outside 64 bits, other keys
-//! beside `/`.
+//! `{"/":"b…"}` is a link, `{"/":{"bytes":"…"}}` bytes in base64 without padding; `1` is an Int and `1.0` a Float. Ambiguous input is
+//! rejected: integers outside 64 bits, and other keys beside `/`.
 
 #![allow(
     clippy::disallowed_types,
@@ -24,13 +23,13 @@ use serde_json::{Map, Number, Value as Json, json};
 
 use crate::{CidError, Properties, Value, ValueError};
 
-/// Why JSON is no value. Nothing was changed; repeating it will not help.
+/// Why the JSON is not a valid value. Nothing was changed; a retry will not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
     /// Not JSON at all.
     #[error("not JSON: {0}")]
     Syntax(String),
-    /// An object names a member twice: which one was meant is not known.
+    /// An object has a duplicate key.
     #[error("the member {0:?} is given twice in one object")]
     Duplicate(String),
     /// Properties must be a JSON object.
@@ -45,7 +44,7 @@ pub enum JsonError {
     /// A `/` object that is neither a link nor bytes.
     #[error("an object with the key \"/\" must be {{\"/\":\"CID\"}} or {{\"/\":{{\"bytes\":\"BASE64\"}}}}")]
     Reserved,
-    /// A link that is no CID.
+    /// A link that is not a CID.
     #[error("a link is no CID: {0}")]
     Link(#[from] CidError),
     /// Bytes that are not base64.
@@ -56,13 +55,12 @@ pub enum JsonError {
     Value(#[from] ValueError),
 }
 
-/// Reads JSON text, refusing integers that [`from_json`] could no longer tell from floats: read every text
-/// that holds values with this.
+/// Parses JSON, rejecting integers that [`from_json`] could not tell from floats. Use it for all text that holds values.
 ///
 /// # Errors
-/// Where the text is not JSON, or names an integer outside the 64-bit range.
+/// If the text is not JSON, or has an integer outside the 64-bit range.
 pub fn parse_document(text: &str) -> Result<Json, JsonError> {
-    // serde_json bounds the nesting that it reads by 128 itself.
+    // serde_json itself limits the nesting depth to 128.
     let mut duplicate = None;
     let mut reader = serde_json::Deserializer::from_str(text);
     let read = Unique { duplicate: &mut duplicate }.deserialize(&mut reader);
@@ -75,7 +73,7 @@ pub fn parse_document(text: &str) -> Result<Json, JsonError> {
     Ok(json)
 }
 
-/// Reads JSON whose objects name each member once; the first one that is named twice ends the reading.
+/// Deserializes JSON, and fails at the first duplicate key.
 struct Unique<'a> {
     duplicate: &'a mut Option<String>,
 }
@@ -148,7 +146,7 @@ impl<'de> Visitor<'de> for Unique<'_> {
 /// Reads one value from text.
 ///
 /// # Errors
-/// Says what is wrong with the text.
+/// If the text is not a valid value.
 pub fn parse(text: &str) -> Result<Value, JsonError> {
     from_json(parse_document(text)?)
 }
@@ -197,7 +195,7 @@ fn syntax(error: &serde_json::Error) -> JsonError {
 /// Reads properties from a JSON object.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// If it is not an object of valid values.
 pub fn properties_from_json(json: Json) -> Result<HashMap<String, Value>, JsonError> {
     let Json::Object(entries) = json else {
         return Err(JsonError::NotAnObject);
@@ -212,7 +210,7 @@ pub fn properties_from_json(json: Json) -> Result<HashMap<String, Value>, JsonEr
 /// Reads one value.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// If it is not a valid value.
 pub fn from_json(json: Json) -> Result<Value, JsonError> {
     read(json, VALUE_DEPTH_MAX)
 }
@@ -270,7 +268,7 @@ pub fn to_json(value: &Value) -> Json {
         Value::Null => Json::Null,
         Value::Bool(truth) => Json::Bool(*truth),
         Value::Int(number) => Json::from(*number),
-        // `None` for NaN and infinities, which no stored value is.
+        // Only NaN and infinities give `None`, and those are never stored.
         Value::Float(number) => Number::from_f64(*number).map_or(Json::Null, Json::Number),
         Value::String(text) => Json::from(text.as_str()),
         Value::Bytes(bytes) => json!({"/": {"bytes": BASE64_NOPAD.encode(bytes)}}),
@@ -286,7 +284,7 @@ pub fn properties_to_json(properties: &Properties) -> Json {
     Json::Object(properties.iter().map(|(name, value)| (name.clone(), to_json(value))).collect())
 }
 
-/// The same as text, written without an object in between.
+/// Properties as JSON text, without an intermediate object.
 #[must_use]
 pub fn properties_to_text(properties: &Properties) -> String {
     serde_json::to_string(&Members(properties)).expect("texts and numbers always have a JSON form")

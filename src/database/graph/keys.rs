@@ -1,6 +1,6 @@
-//! Finding nodes by their keys. A key is a part of the first block, so its row is written once.
+//! The index of nodes by key. A key is part of the first block, so its row is written once.
 //!
-//! | table | key behind it |
+//! | table | key suffix |
 //! |---|---|
 //! | `2c` keyed | XXH3 of the key (u64), identity |
 
@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// Nodes that get their rows in one batch.
-const FILLED_AT_ONCE: usize = 4096;
+const BACKFILL_ROWS: usize = 4096;
 
-/// Where the nodes of a key are, and perhaps those of another one.
+/// The prefix of the nodes with this key, or with another of the same hash.
 pub(super) fn prefix(group: GroupId, key: &str) -> Vec<u8> {
     rows::key(group, KEYED, &[&hash(key)])
 }
@@ -30,13 +30,13 @@ fn hash(key: &str) -> [u8; 8] {
     xxhash_rust::xxh3::xxh3_64(key.as_bytes()).to_be_bytes()
 }
 
-/// Writes the rows for a graph that was stored without them. After a crash it begins again.
+/// Backfills the index of a graph that was stored without it. After a crash it restarts.
 pub(super) fn fill<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     let Some(layout) = layout::with_keys(store, group)? else { return Ok(()) };
     let mut nodes = Cursor::new(store, KeyRange::prefix(&rows::key(group, NODE, &[])));
     loop {
         let mut batch = Batch::new();
-        for _ in 0..FILLED_AT_ONCE {
+        for _ in 0..BACKFILL_ROWS {
             let Some((place, row)) = nodes.next()? else {
                 batch.put(layout::key(group), layout);
                 return store.commit(batch);

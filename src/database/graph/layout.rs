@@ -1,7 +1,7 @@
-//! How a group's rows are laid out, and so what its digest and its snapshots are of.
+//! A group's row layout, which determines what its digest and snapshots cover.
 //!
-//! A graph has the tables of [`rows`](super::rows), and a row that says so. Groups without that row are others than graphs,
-//! or graphs that release 0.1 wrote: their state is their rows as they are.
+//! A graph has the tables of [`rows`](super::rows), and a layout row. A group without that row is not a graph, or was written by release
+//! 0.1: its state is its rows verbatim.
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
@@ -16,17 +16,17 @@ use crate::{
 };
 
 const TABLES: u8 = 3;
-/// The same without the rows of [`keys`](super::keys).
+/// Like `TABLES`, without the index of [`keys`](super::keys).
 const WITHOUT_KEYS: u8 = 2;
 
-/// What the state of a group is.
+/// What a group's digest and snapshots cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Its rows.
     Rows,
     /// The rows that release 0.1 would have for it.
     Released {
-        /// The digest of its contents, which is the one that counts from the next level on.
+        /// The content digest, which takes over at the next level.
         content: u128,
     },
     /// Its contents.
@@ -37,7 +37,7 @@ pub(super) fn key(group: GroupId) -> Vec<u8> {
     rows::key(group, LAYOUT, &[])
 }
 
-/// The row of a graph at a level, and the digest that counts there.
+/// A graph's layout row at a level, and the digest of that level.
 pub(super) fn row(level: FeatureLevel, sums: Sums) -> (Bytes, u128) {
     match sums.released {
         Some(released) if level == FeatureLevel::FIRST => {
@@ -47,16 +47,16 @@ pub(super) fn row(level: FeatureLevel, sums: Sums) -> (Bytes, u128) {
     }
 }
 
-/// Where a graph lacks the rows of keys: the row that says it has them.
+/// If a graph lacks the key index: the layout row to write after the backfill.
 pub(super) fn with_keys(view: &dyn ReadView, group: GroupId) -> Result<Option<Bytes>, StoreError> {
     let row = view.get(&key(group))?.unwrap_or_default();
     Ok(row.strip_prefix(&[WITHOUT_KEYS]).map(|rest| [&[TABLES], rest].concat().into()))
 }
 
-/// Whether a group has a graph in the rows of release 0.1. It can be read when [`super::GraphMachine::open`] has converted them.
+/// Whether a group's graph is in the layout of release 0.1. It can be read once [`super::GraphMachine::open`] has converted it.
 ///
 /// # Errors
-/// Where the store fails or a row is damaged.
+/// If the store fails or a row is damaged.
 #[cfg(feature = "node")]
 pub fn is_of_old_release(view: &dyn ReadView, group: GroupId) -> Result<bool, StoreError> {
     let is_graph = !group.is_control() && rows::applied(&view, group)?.is_some();
@@ -64,10 +64,10 @@ pub fn is_of_old_release(view: &dyn ReadView, group: GroupId) -> Result<bool, St
 }
 
 impl State {
-    /// Finds out how a group's state is to be read.
+    /// Reads a group's layout.
     ///
     /// # Errors
-    /// Where the store fails or the row is damaged.
+    /// If the store fails or the row is damaged.
     pub(super) fn of(view: &dyn ReadView, group: GroupId) -> Result<Self, StoreError> {
         let Some(row) = view.get(&key(group))? else { return Ok(Self::Rows) };
         let state = match row.split_first() {
@@ -81,10 +81,10 @@ impl State {
         state.ok_or(StoreError::Damaged("a group's layout"))
     }
 
-    /// Shows everything that counts behind a key, in order.
+    /// Visits the state's items after a key, in order.
     ///
     /// # Errors
-    /// Where the store fails or a row is damaged.
+    /// If the store fails or a row is damaged.
     pub(super) fn scan(
         self,
         view: &dyn ReadView,
@@ -103,7 +103,7 @@ impl State {
         }
     }
 
-    /// What an item adds to the digest.
+    /// An item's contribution to the digest.
     pub(super) fn sum(self, key: &[u8], value: &[u8]) -> u128 {
         match self {
             Self::Rows | Self::Released { .. } => super::digest::row_sum(key, value),

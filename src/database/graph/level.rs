@@ -1,8 +1,8 @@
-//! The feature level of a partition: from which entry of its log on new formats hold.
+//! A partition's feature level, which enables new formats from a log index on.
 //!
-//! When the cluster has a new level each partition's leader enters it into the log. Until that entry is applied every
-//! replica takes new kinds of entries for malformed, as the released program does. The level is a row of the state, which
-//! states at the first level do not have: those have the rows, the digest and the snapshots of the released program.
+//! When the cluster's level rises, each partition's leader proposes it. Until that entry is applied, replicas treat new kinds of entries as
+//! malformed, like the released program. The level is a row of the state. The first level has no such row, so its rows, digest and
+//! snapshots equal those of the released program.
 
 use bytes::Bytes;
 use kotoba_base::level::FeatureLevel;
@@ -23,7 +23,7 @@ pub fn level_entry(level: FeatureLevel) -> Bytes {
     [&[VERSION, KIND_LEVEL][..], &level.number().to_le_bytes()].concat().into()
 }
 
-/// The level that an entry raises its partition to, where it does.
+/// The level of a level entry, or `None` for any other entry.
 pub(crate) fn of_entry(entry: &[u8]) -> Option<FeatureLevel> {
     match entry {
         [VERSION, KIND_LEVEL, number @ ..] => parse_number(number),
@@ -34,12 +34,12 @@ pub(crate) fn of_entry(entry: &[u8]) -> Option<FeatureLevel> {
 /// The level of a partition's state.
 ///
 /// # Errors
-/// Where the store fails, or the level is one that this program cannot do.
+/// If the store fails, or this program does not support the level.
 pub fn level_of(view: &impl ReadView, partition: GroupId) -> Result<FeatureLevel, StoreError> {
     Ok(stored(view, partition)?.0)
 }
 
-/// From which entry on a partition has change rows.
+/// The entry from which a partition has change rows.
 pub(super) fn activation_of(
     view: &dyn ReadView,
     partition: GroupId,

@@ -1,9 +1,8 @@
 //! The graph: values, blocks, operations, and the deterministic state machine that applies a partition's log to a graph
 //! store. It must not use a clock, randomness or a thread, nor do I/O except through that store.
 //!
-//! An entity (node or edge) is named by the CID of its first block. Whatever changes it appends a block
-//! that links the one before; only retention and erasure remove blocks. The same
-//! log gives the same rows on every replica, and their sum ([`digest`]) proves it.
+//! An entity (node or edge) is identified by the CID of its first block. Each change appends a block that links to the previous one; only
+//! retention and erasure remove blocks. The same log gives the same rows on every replica, which the [`digest`] verifies.
 #![cfg_attr(not(feature = "node"), allow(unreachable_pub, reason = "exported only to a node"))]
 #![forbid(unsafe_code)]
 

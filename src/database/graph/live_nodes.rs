@@ -16,7 +16,7 @@ use crate::Cid;
 /// Entries of a bucket: one cache line.
 const BUCKET: usize = 4;
 /// The size of a cache that is not shared.
-const BYTES_ALONE: usize = 64 << 10;
+const UNSHARED_BYTES: usize = 64 << 10;
 
 /// The memory that the live-node caches of all state machines share.
 pub struct SharedLiveNodes {
@@ -42,7 +42,7 @@ struct Buckets {
 }
 
 impl SharedLiveNodes {
-    /// Takes this much memory at most, and less while there are few nodes.
+    /// A cache that grows on demand up to this size.
     pub fn new(bytes: usize) -> Self {
         let most = (bytes / size_of::<Bucket>()).max(1);
         let buckets = Buckets { all: vec![Bucket::default()], known: 0, most };
@@ -50,7 +50,7 @@ impl SharedLiveNodes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Buckets> {
-        // Behind each statement it holds what is true, or less.
+        // A panic can only lose entries, so a poisoned cache is still correct.
         self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -92,7 +92,7 @@ impl Buckets {
 /// One state machine's cache of live nodes. A clone starts empty, because its state may diverge.
 pub(super) struct LiveNodeCache {
     shared: Arc<SharedLiveNodes>,
-    /// Tells this machine's nodes from those of all others, one that had the same group before included.
+    /// Separates this machine's entries from all others, including those of an earlier machine of the same group.
     machine: u64,
 }
 
@@ -117,12 +117,12 @@ impl LiveNodeCache {
         self.shared.lock().bucket(name).contains(&name)
     }
 
-    /// A node is in its first generation.
+    /// Records that a node is live in its first generation.
     pub(super) fn add(&self, node: Cid) {
         self.shared.lock().add(self.name(node));
     }
 
-    /// A node's first generation ended.
+    /// Records that a node's first generation has ended.
     pub(super) fn remove(&self, node: Cid) {
         let name = self.name(node);
         let mut buckets = self.shared.lock();
@@ -135,7 +135,7 @@ impl LiveNodeCache {
 
 impl Default for LiveNodeCache {
     fn default() -> Self {
-        Self::new(Arc::new(SharedLiveNodes::new(BYTES_ALONE)))
+        Self::new(Arc::new(SharedLiveNodes::new(UNSHARED_BYTES)))
     }
 }
 
@@ -160,22 +160,22 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_remembered_until_their_first_life_ends() {
-        let living = LiveNodeCache::new(Arc::new(SharedLiveNodes::new(1 << 20)));
-        (0..10_000).map(node).for_each(|node| living.add(node));
-        let remembered = (0..10_000).map(node).filter(|&node| living.holds(node)).count();
+    fn nodes_are_cached_until_their_first_generation_ends() {
+        let live_nodes = LiveNodeCache::new(Arc::new(SharedLiveNodes::new(1 << 20)));
+        (0..10_000).map(node).for_each(|node| live_nodes.add(node));
+        let remembered = (0..10_000).map(node).filter(|&node| live_nodes.holds(node)).count();
         assert!(remembered > 9_000, "{remembered}");
-        (0..10_000).step_by(2).map(node).for_each(|node| living.remove(node));
-        assert!(!(0..10_000).step_by(2).map(node).any(|node| living.holds(node)));
-        assert!((1..10_000).step_by(2).map(node).any(|node| living.holds(node)));
+        (0..10_000).step_by(2).map(node).for_each(|node| live_nodes.remove(node));
+        assert!(!(0..10_000).step_by(2).map(node).any(|node| live_nodes.holds(node)));
+        assert!((1..10_000).step_by(2).map(node).any(|node| live_nodes.holds(node)));
     }
 
     #[test]
-    fn more_nodes_than_there_is_room_for_drive_others_out() {
+    fn a_full_cache_evicts_nodes() {
         let shared = Arc::new(SharedLiveNodes::new(64 << 10));
-        let living = LiveNodeCache::new(Arc::clone(&shared));
-        (0..100_000).map(node).for_each(|node| living.add(node));
-        assert!(living.holds(node(99_999)));
+        let live_nodes = LiveNodeCache::new(Arc::clone(&shared));
+        (0..100_000).map(node).for_each(|node| live_nodes.add(node));
+        assert!(live_nodes.holds(node(99_999)));
         assert_eq!(shared.lock().all.len(), 1024);
     }
 

@@ -1,9 +1,8 @@
-//! Applying a partition's log.
+//! A partition's replicated state machine.
 //!
-//! Apply is a pure function of the group's rows and the entry: no clock, no randomness, no iteration in an
-//! order that differs between nodes. A call applies many entries and commits once: their effects, the new
-//! applied position and the new digest reach the store together, so a restart can repeat entries but never
-//! apply one twice. Entries of a batch see the effects of those before them.
+//! Applying is a pure function of the group's rows and the entry: no clock, no randomness, and no iteration order that differs between
+//! nodes. A batch of entries commits its effects, the applied position and the digest atomically, so a restart can replay entries but never
+//! applies one twice. An entry sees the effects of earlier ones in its batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +19,7 @@ use crate::{
     Cid, Kind,
     changes::{Activation, ChangeRow},
     command::{
-        Decoded, KIND_ADVANCE, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, KIND_TERMS, VerifyId,
+        Decoded, KIND_ADVANCE, KIND_COPY, KIND_DEFINE, KIND_EXTRAS, KIND_SEAL, KIND_COMMIT_HEADER, VerifyId,
         split_prefix,
     },
     commit::{Author, Preamble},
@@ -47,17 +46,17 @@ use crate::{
 /// What an applied entry did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It was an operation.
+    /// The outcome of an operation.
     Operation(Outcome),
-    /// It was a marker: the state is now the one to compare. Nothing behind it has been applied yet.
+    /// A verify marker: the current state is the one to compare. No later entry has been applied yet.
     Verify(VerifyId),
-    /// It had no payload, or raised the feature level.
+    /// The entry had no payload, or raised the feature level.
     Nothing,
 }
 
-/// Rows that most entries touch: those of an edge and its id, its outcome, and an earlier outcome that goes.
+/// Rows that a typical entry touches: those of an edge and its id, its outcome, and an evicted outcome.
 pub(crate) const ROWS_PER_ENTRY: usize = 8;
-/// Entries for whose rows a batch makes room at its beginning.
+/// The most entries for which a batch preallocates rows.
 const ENTRIES_EXPECTED_MAX: usize = 256;
 
 /// An [`Effect`], with the details for its proposer.
@@ -75,7 +74,7 @@ pub enum ApplyResult {
 pub struct GraphMachine {
     group: GroupId,
     applied: Applied,
-    /// The digest of the contents: at the first level it is kept up beside the one that counts there.
+    /// The content digest. The first level maintains it beside its own digest.
     content: u128,
     level: FeatureLevel,
     activation: Option<Activation>,
@@ -85,7 +84,7 @@ pub struct GraphMachine {
     clock: Timestamp,
     /// A copy of the row with the next [numeric id](crate::numeric_id), which spares each creation a lookup.
     next_id: Option<u64>,
-    /// How many rows are locked. Mostly none, and then no write has to look for a lock.
+    /// The number of locked rows. It is usually zero, and then writes skip the lock lookup.
     locked: u64,
     /// The key at which each transaction's next page of intents begins. It only spares a scan the tombstones of earlier pages.
     resolved: BTreeMap<Attempt, Vec<u8>>,
@@ -96,7 +95,7 @@ pub struct GraphMachine {
     /// Users whose rows were written since the machine was opened.
     users: BTreeSet<u64>,
     sessions: Sessions,
-    living: LiveNodeCache,
+    live_nodes: LiveNodeCache,
     defined: Defined,
     reports: Vec<Report>,
     answers: Vec<(Index, Answer)>,
@@ -106,12 +105,12 @@ impl GraphMachine {
     /// Gives a group its first, empty state at `position`.
     ///
     /// # Errors
-    /// Where the store fails. Whether the state was created is then unknown.
+    /// If the store fails. Whether the state was created is then unknown.
     pub fn create<S: GraphStore>(store: &S, group: GroupId, position: Position) -> Result<Self, StoreError> {
         Self::create_at_level(store, group, position, FeatureLevel::FIRST)
     }
 
-    /// The same, with a feature level that every replica's program can do.
+    /// Like [`GraphMachine::create`], at a feature level that every replica supports.
     ///
     /// # Errors
     /// Like [`GraphMachine::create`].
@@ -124,7 +123,7 @@ impl GraphMachine {
         Self::create_with_next_id(store, group, position, level, None)
     }
 
-    /// The same for a partition that must not assign the serial numbers below `next_id`.
+    /// Like [`GraphMachine::create_at_level`], for a partition that must not assign serial numbers below `next_id`.
     #[doc(hidden)]
     pub fn create_with_next_id<S: GraphStore>(
         store: &S,
@@ -153,17 +152,17 @@ impl GraphMachine {
         Self::open(store, group)
     }
 
-    /// Takes up a group where the store left it. Rows that release 0.1 wrote are converted.
+    /// Opens a group's stored state, and converts rows of release 0.1.
     ///
     /// # Errors
-    /// [`StoreError::NoState`] where the store has no complete state of the group.
+    /// [`StoreError::NoState`] if the store has no complete state of the group.
     pub fn open<S: GraphStore>(store: &S, group: GroupId) -> Result<Self, StoreError> {
         if State::of(store, group)? == State::Rows {
             convert(store, group)?;
         }
-        // What a crash left of a conversion, or of an import.
+        // Cleans up after an interrupted conversion or import.
         released::clear(store, group)?;
-        store.end_group(released::waiting(group))?;
+        store.end_group(released::staging_group(group))?;
         keys::fill(store, group)?;
         let (defined, reports) = (Defined::of(store, group)?, Vec::new());
         let applied = rows::applied(store, group)?.ok_or(StoreError::NoState(group.0))?;
@@ -177,7 +176,7 @@ impl GraphMachine {
             numeric_id::backfill(store, group)?;
         }
         let (clock, sessions) = (transaction::clock_of(store, group)?, Sessions::load(store, group)?);
-        let (living, answers) = (LiveNodeCache::default(), Vec::new());
+        let (live_nodes, answers) = (LiveNodeCache::default(), Vec::new());
         let locked = transaction::count_locked(store, group)?;
         Ok(Self {
             group,
@@ -195,18 +194,18 @@ impl GraphMachine {
             intents: HashSet::default(),
             users: BTreeSet::new(),
             sessions,
-            living,
+            live_nodes,
             defined,
             reports,
             answers,
         })
     }
 
-    /// Remembers living nodes together with other machines.
+    /// Shares a live-node cache with other machines.
     #[cfg(feature = "node")]
     #[doc(hidden)]
     pub fn remember_in(&mut self, nodes: std::sync::Arc<super::SharedLiveNodes>) {
-        self.living = LiveNodeCache::new(nodes);
+        self.live_nodes = LiveNodeCache::new(nodes);
     }
 
     /// The group.
@@ -221,19 +220,19 @@ impl GraphMachine {
         self.applied.position
     }
 
-    /// The digest of the state there (see [`crate::digest`]).
+    /// The [digest](crate::digest) of the applied state.
     #[must_use]
     pub fn digest(&self) -> u128 {
         self.applied.digest
     }
 
-    /// The feature level of the state there. What came with a later one is malformed here, and written by nobody.
+    /// The feature level of the applied state. Formats of later levels count as malformed, and are never proposed.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
-    /// The number that the next version gets: see [`txn`](kotoba_txn).
+    /// The timestamp of the next version: see [`txn`](kotoba_txn).
     #[doc(hidden)]
     #[must_use]
     pub fn clock(&self) -> Timestamp {
@@ -246,7 +245,7 @@ impl GraphMachine {
         self.seal
     }
 
-    /// What came of the entries of transactions among those that were applied since the last call.
+    /// The results of the transaction entries that were applied since the last call.
     #[doc(hidden)]
     pub fn take_answers(&mut self) -> Vec<(Index, Answer)> {
         std::mem::take(&mut self.answers)
@@ -258,16 +257,14 @@ impl GraphMachine {
         self.reports.drain(..)
     }
 
-    /// Applies entries in order and commits their effects in one batch. Entries without a payload (of kind
-    /// Empty or Configuration) only move the applied position. Stops behind a verify marker: where the
-    /// answer is shorter than `entries`, call again with the rest.
+    /// Applies entries in order and commits their effects in one batch. Entries without a payload (of kind Empty or Configuration) only
+    /// advance the applied position. Stops after a verify marker: if the result is shorter than `entries`, call again with the rest.
     ///
     /// # Errors
-    /// Where the store fails. Nothing of the batch is in the store's views then; what is on disk is
-    /// unknown, and the machine must be opened again.
+    /// If the store fails. Its views then show nothing of the batch, the state on disk is unknown, and the machine must be reopened.
     ///
     /// # Panics
-    /// Where entries are not in order behind the applied position: the log's own invariant is broken.
+    /// If the entries do not ascend from the applied position, which violates the log's invariant.
     pub fn apply_batch<S: GraphStore>(
         &mut self,
         store: &S,
@@ -276,8 +273,8 @@ impl GraphMachine {
         let (mut effects, mut reports, mut answers) =
             (Vec::with_capacity(entries.len()), Vec::new(), Vec::new());
         self.reports.clear();
-        self.apply_each(store, entries.iter().copied(), usize::MAX, |index, told| {
-            let effect = match told {
+        self.apply_each(store, entries.iter().copied(), usize::MAX, |index, result| {
+            let effect = match result {
                 ApplyResult::Operation(outcome, report) => {
                     reports.push(report);
                     Effect::Operation(outcome)
@@ -296,21 +293,21 @@ impl GraphMachine {
         Ok(effects)
     }
 
-    /// The same without lists: `tell` hears of each entry. What it has heard is void where the store fails. The
-    /// batch also ends once it has touched `rows_max` rows.
+    /// Like [`Self::apply_batch`], but passes each result to `on_result`. The results are invalid if the store fails. The batch also ends
+    /// once it has touched `rows_max` rows.
     #[doc(hidden)]
     pub fn apply_each<'e, S: GraphStore>(
         &mut self,
         store: &S,
         entries: impl ExactSizeIterator<Item = (Index, Term, &'e [u8])>,
         rows_max: usize,
-        mut tell: impl FnMut(Index, ApplyResult),
+        mut on_result: impl FnMut(Index, ApplyResult),
     ) -> Result<(), StoreError> {
         if entries.len() == 0 {
             return Ok(());
         }
         let mut position = self.applied.position;
-        let room = 1 + ROWS_PER_ENTRY * entries.len().min(ENTRIES_EXPECTED_MAX);
+        let capacity = 1 + ROWS_PER_ENTRY * entries.len().min(ENTRIES_EXPECTED_MAX);
         let mut applying = Applying {
             defined: &mut self.defined,
             group: self.group,
@@ -327,17 +324,17 @@ impl GraphMachine {
             users: &mut self.users,
             author: Author::default(),
             index: position.index,
-            living: &self.living,
-            overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), room),
+            live_nodes: &self.live_nodes,
+            overlay: Overlay::new(store, |key| counts(key) && !rows::is_of_graph(key), capacity),
             sums: Sums::new(self.level == FeatureLevel::FIRST),
         };
         for (index, term, payload) in entries {
             // State Machine Safety: each index is applied once, in order.
-            assert!(index > position.index, "entry {index} is not behind the applied {position}");
+            assert!(index > position.index, "entry {index} does not follow the applied {position}");
             position = Position::new(index, term);
-            let told = applying.entry(&mut self.sessions, index, payload)?;
-            let verify = matches!(told, ApplyResult::Verify(_));
-            tell(index, told);
+            let result = applying.entry(&mut self.sessions, index, payload)?;
+            let verify = matches!(result, ApplyResult::Verify(_));
+            on_result(index, result);
             if verify || applying.overlay.touched_rows() >= rows_max {
                 break;
             }
@@ -369,10 +366,10 @@ impl GraphMachine {
     }
 }
 
-/// Writes the rows of a graph that release 0.1 left. Until all are there the old ones count.
+/// Converts a graph from the layout of release 0.1. The old rows stay authoritative until the last commit.
 fn convert<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     let Some(Applied { position, .. }) = rows::applied(store, group)? else { return Ok(()) };
-    // What a crash left of an earlier attempt.
+    // Cleans up after an interrupted attempt.
     for table in (rows::NODE..=rows::ENDED).chain(rows::OUT..=rows::CHANGE) {
         clear_prefix(store, &rows::key(group, table, &[]))?;
     }
@@ -400,11 +397,11 @@ pub(super) struct Applying<'s> {
     pub(super) intents: &'s mut HashSet<u64>,
     pub(super) users: &'s mut BTreeSet<u64>,
     pub(super) author: Author,
-    /// Where the entry stands that is applied now.
+    /// The log index of the current entry.
     pub(super) index: Index,
-    pub(super) living: &'s LiveNodeCache,
+    pub(super) live_nodes: &'s LiveNodeCache,
     pub(super) overlay: Overlay<'s>,
-    /// What the entities that changed add to the digests.
+    /// The changed entities' contribution to the digests.
     pub(super) sums: Sums,
 }
 
@@ -424,9 +421,9 @@ impl Applying<'_> {
         self.raise_clock(floor)?;
         let (preamble, payload) = Preamble::split(payload);
         self.begin_entry(preamble)?;
-        let told = self.command(sessions, payload)?;
+        let result = self.command(sessions, payload)?;
         sessions.sweep(&mut self.overlay, index)?;
-        Ok(told)
+        Ok(result)
     }
 
     fn command(&mut self, sessions: &mut Sessions, payload: &[u8]) -> Result<ApplyResult, StoreError> {
@@ -434,8 +431,8 @@ impl Applying<'_> {
         match Decoded::of(command) {
             Ok(Decoded::Verify(id)) => return Ok(ApplyResult::Verify(id)),
             Ok(Decoded::Execute(_)) if self.is_sealed() => return Ok(ApplyResult::Nothing),
-            Ok(Decoded::Execute(asked)) => {
-                let (outcome, report) = self.operate(sessions, asked, &extras)?;
+            Ok(Decoded::Execute(execute)) => {
+                let (outcome, report) = self.operate(sessions, execute, &extras)?;
                 return Ok(ApplyResult::Operation(outcome, report));
             }
             Err(_) => {}
@@ -468,20 +465,20 @@ impl Applying<'_> {
             return self
                 .in_session(sessions, &request, txn::Outcome::is_final, |this, _| this.import(&entry));
         }
-        let (terms, entry) = self.prefix(KIND_TERMS, payload);
+        let (header, entry) = self.prefix(KIND_COMMIT_HEADER, payload);
         match transaction::decode(self.group, self.level, entry).filter(|_| self.has_transactions()) {
-            Some((request, entry)) => self.transaction(sessions, request.as_ref(), &terms, entry),
+            Some((request, entry)) => self.transaction(sessions, request.as_ref(), &header, entry),
             None => Ok(ApplyResult::Operation(Err(GraphError::Malformed), Report::default())),
         }
     }
 
-    /// What stands before an entry, if it does and the level allows it, and the rest.
+    /// Splits off an entry's prefix, if it has one and the level allows it.
     fn prefix<'p, T: DeserializeOwned + Default>(&self, kind: u8, payload: &'p [u8]) -> (T, &'p [u8]) {
         let split = split_prefix(kind, payload).filter(|_| self.level >= FeatureLevel::CATALOGUE);
         split.unwrap_or_else(|| (T::default(), payload))
     }
 
-    /// Levels never go down, and leaders may enter the same one twice.
+    /// Levels never decrease, and leaders may propose the same one twice.
     fn raise(&mut self, level: FeatureLevel) -> Result<ApplyResult, StoreError> {
         if level > self.level {
             self.level = level;
@@ -500,8 +497,8 @@ impl Applying<'_> {
     /// The place in history of a version that this entry writes at a timestamp. Before the activation, one at the clock has
     /// its timestamp from the clock table.
     pub(super) fn when(&self, at: Timestamp) -> When {
-        let number = (self.activation.is_some() || at < self.clock).then_some(at);
-        When { index: self.index, number, stamp: self.entry_stamp() }
+        let timestamp = (self.activation.is_some() || at < self.clock).then_some(at);
+        When { index: self.index, timestamp, stamp: self.entry_stamp() }
     }
 
     /// Adds the change row of a new version.
@@ -520,14 +517,14 @@ impl Applying<'_> {
         &mut self,
         sessions: &mut Sessions,
         request: Option<&Request<'_>>,
-        terms: &CommitHeader,
+        header: &CommitHeader,
         entry: transaction::Entry,
     ) -> Result<ApplyResult, StoreError> {
         let Some(request) = request else {
             return txn::apply(self, self.group.local(), entry).map(|_| ApplyResult::Nothing);
         };
         self.in_session(sessions, request, txn::Outcome::is_final, |this, sessions| {
-            if this.is_sealed() { this.wind_down(entry) } else { this.on_terms(sessions, terms, entry) }
+            if this.is_sealed() { this.apply_sealed(entry) } else { this.apply_with_header(sessions, header, entry) }
         })
     }
 

@@ -9,7 +9,7 @@
 //!
 //! Assigned and allocated ids lie in disjoint ranges below 2^53.
 //!
-//! | table | key behind it | value |
+//! | table | key suffix | value |
 //! |---|---|---|
 //! | `2f` by stored or allocated id | id (u64), identity | |
 //! | `39` next id | | the next serial number (u64). Repartitioning treats it as a key whose hash is the partition's number |

@@ -1,8 +1,7 @@
-//! What single operations do to the rows of a partition.
+//! Applies single operations to the rows of a partition.
 //!
-//! Identity rules (`docs/internals/graph-format.md`): the CID of the first block names an entity for ever; an update
-//! appends a version; deletion is a version too; creating the same content again returns the living entity
-//! unchanged, or gives a deleted one its next life.
+//! Identity rules (`docs/internals/graph-format.md`): the CID of the first block identifies an entity permanently. An update or a deletion
+//! appends a version. Creating the same content again returns the live entity unchanged, or revives a deleted one in its next generation.
 
 use bytes::Bytes;
 use kotoba_base::{level::FeatureLevel, limits::ENTITY_BYTES_MAX};
@@ -23,12 +22,12 @@ use crate::{
     stored::{Next, Stored},
 };
 
-/// What an operation came to that was not refused.
+/// The result of an accepted operation.
 struct Done {
     cid: Cid,
     version: Cid,
     change: Change,
-    /// The block, where it was not written: a transaction has to do that.
+    /// The block, if a constraint defers the write to a transaction.
     guarded: Option<(Bytes, Option<DeferredEdge>)>,
 }
 
@@ -37,7 +36,7 @@ impl Done {
         Self { cid, version, change, guarded: None }
     }
 
-    /// The entity of a first block lives already.
+    /// The result of creating an entity that is already live.
     fn found(entity: &Stored, first: &[u8]) -> Refusable<Self> {
         let is_same = entity.head.version.is_none() || content(first)? == content(&entity.block)?;
         let change = if is_same { Change::Unchanged } else { Change::ChangedSince };
@@ -45,11 +44,11 @@ impl Done {
     }
 }
 
-/// What an operation takes an entity for.
+/// The kind of entity that an operation expects.
 #[derive(Clone, Copy)]
 enum Expected {
     Node,
-    /// An edge whose target was in this life when it was read.
+    /// An edge whose target was read in this generation.
     Edge {
         target_generation: Generation,
     },
@@ -67,7 +66,7 @@ impl Expected {
 type Refusable<T> = Result<Result<T, GraphError>, StoreError>;
 
 /// Like `?` for the inner result of a [`Refusable`].
-macro_rules! permit {
+macro_rules! try_refusable {
     ($refusable:expr) => {
         match $refusable? {
             Ok(value) => value,
@@ -77,15 +76,15 @@ macro_rules! permit {
 }
 
 impl Applying<'_> {
-    /// Carries out an operation, unless its session knows it.
+    /// Executes an operation, unless its session has an outcome for it.
     pub(super) fn operate(
         &mut self,
         sessions: &mut Sessions,
-        asked: ExecuteRef<'_>,
+        execute: ExecuteRef<'_>,
         extras: &Extras,
     ) -> Result<(Outcome, Report), StoreError> {
-        let (index, print) = (self.index, extras.fingerprint(asked.fingerprint()));
-        let ExecuteRef { client_id, request_id, acked_below, mut operation, .. } = asked;
+        let (index, fingerprint) = (self.index, extras.fingerprint(execute.fingerprint()));
+        let ExecuteRef { client_id, request_id, acked_below, mut operation, .. } = execute;
         if !extras.marks.is_empty() {
             let marked = operation.into_owned();
             if extras.check(&marked).is_err() {
@@ -93,7 +92,7 @@ impl Applying<'_> {
             }
             operation = OperationRef::Other(marked);
         }
-        let request = sessions.request(client_id, request_id, acked_below, print);
+        let request = sessions.request(client_id, request_id, acked_below, fingerprint);
         match sessions.admit(&mut self.overlay, &request, index)? {
             Admission::Answer(Ok(outcome)) => {
                 return Report::decode(&outcome).ok_or(StoreError::Damaged("an outcome"));
@@ -119,7 +118,7 @@ impl Applying<'_> {
             Ok(Done { cid, version, change, guarded: Some((block, edge)) }) => {
                 let (client_id, request_id) = (client_id.to_owned(), request_id.0);
                 let (identity, version) = (*cid.digest(), *version.digest());
-                let operation = guard::Operation { client_id, request_id, print, identity, version, change };
+                let operation = guard::Operation { client_id, request_id, fingerprint, identity, version, change };
                 let deferred = Deferred { operation, block: block.into() };
                 report.deferred = deferred.encode(edge.as_ref());
                 return Ok((Err(GraphError::Guarded { cid }), report));
@@ -135,15 +134,15 @@ impl Applying<'_> {
         Ok((outcome, report))
     }
 
-    /// Whether no transaction has locked a row.
-    fn is_free(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
+    /// Refuses a row that a transaction has locked.
+    fn check_unlocked(&mut self, row: &[u8], cid: Cid) -> Refusable<()> {
         let is_locked = self.holder_of(row)?.is_some() && !mutant!(SingleWriteIgnoresLock);
         Ok(if is_locked { Err(GraphError::Locked { cid }) } else { Ok(()) })
     }
 
-    /// The same for a node's row, whose key is only made where any row is locked.
-    fn is_node_free(&mut self, node: Cid) -> Refusable<()> {
-        if *self.locked > 0 { self.is_free(&rows::node_key(self.group, node), node) } else { Ok(Ok(())) }
+    /// Like `check_unlocked`, but builds the node's key only if any row is locked.
+    fn check_node_unlocked(&mut self, node: Cid) -> Refusable<()> {
+        if *self.locked > 0 { self.check_unlocked(&rows::node_key(self.group, node), node) } else { Ok(Ok(())) }
     }
 
     fn operation(&mut self, operation: GraphOperation, extras: &Extras) -> Refusable<Done> {
@@ -173,10 +172,10 @@ impl Applying<'_> {
 
     fn create_node(&mut self, block: &[u8]) -> Refusable<Done> {
         let cid = Cid::of(block);
-        permit!(self.is_node_free(cid));
+        try_refusable!(self.check_node_unlocked(cid));
         let created = Done::new(cid, cid, Change::Created);
         match self.node(cid)? {
-            None if self.defined.guard.stops(None, None, block)? => {
+            None if self.defined.guard.requires_check(None, None, block)? => {
                 Ok(Ok(Done { guarded: Some((Bytes::copy_from_slice(block), None)), ..created }))
             }
             None => {
@@ -190,7 +189,7 @@ impl Applying<'_> {
                     &mut self.sums,
                 );
                 self.log_change(cid, Kind::Node, when, None);
-                self.living.add(cid);
+                self.live_nodes.add(cid);
                 Ok(Ok(created))
             }
             Some(node) if !node.head.deleted => Done::found(&node, block),
@@ -203,13 +202,13 @@ impl Applying<'_> {
 
     /// Checks what this partition knows of a new edge's endpoints. Returns the generation of its source.
     pub(crate) fn check_endpoints(&mut self, edge: &EdgeBlock) -> Refusable<Generation> {
-        let generation = permit!(self.check_source(edge));
+        let generation = try_refusable!(self.check_source(edge));
         Ok(self.check_target(edge)?.map(|()| generation))
     }
 
     pub(crate) fn check_source(&mut self, edge: &EdgeBlock) -> Refusable<Generation> {
-        permit!(self.is_node_free(edge.source));
-        self.life_of(edge.source)
+        try_refusable!(self.check_node_unlocked(edge.source));
+        self.source_generation(edge.source)
     }
 
     pub(crate) fn check_target(&mut self, edge: &EdgeBlock) -> Refusable<()> {
@@ -231,13 +230,13 @@ impl Applying<'_> {
     }
 
     fn create_edge(&mut self, mut edge: EdgeBlock, marks: &Marks) -> Refusable<Done> {
-        edge.source_generation = permit!(self.check_endpoints(&edge));
+        edge.source_generation = try_refusable!(self.check_endpoints(&edge));
         let block = edge.encode_with(marks).map_err(|_| StoreError::Damaged("an operation"))?;
         let cid = Cid::of(&block);
         let key = rows::out_key(self.group, edge.source, &edge.label, cid);
-        permit!(self.is_free(&key, cid));
+        try_refusable!(self.check_unlocked(&key, cid));
         match Stored::edge_at(cid, key, |key| self.overlay.peek(key))? {
-            None if self.defined.guard.stops(Some(&edge.label), None, &block)? => {
+            None if self.defined.guard.requires_check(Some(&edge.label), None, &block)? => {
                 let place = DeferredEdge {
                     label: edge.label,
                     source: *edge.source.digest(),
@@ -265,7 +264,7 @@ impl Applying<'_> {
     }
 
     fn update(&mut self, cid: Cid, expected: Expected, changes: Changes, extras: &Extras) -> Refusable<Done> {
-        let entity = permit!(self.living(cid, expected));
+        let entity = try_refusable!(self.live_entity(cid, expected));
         let (mut properties, mut marks) = content(&entity.block)?;
         marks.types.retain(|name, _| !changes.set.contains_key(name) && !changes.unset.contains(name));
         let types = extras.marks.types.iter().filter(|(name, _)| changes.set.contains_key(*name));
@@ -279,9 +278,9 @@ impl Applying<'_> {
         self.append(entity, Some(next))
     }
 
-    /// The edges of a node need no change: they name a life of it that is over then.
+    /// A node's edges need no change: they refer to the generation that ends here.
     fn delete(&mut self, cid: Cid, expected: Expected) -> Refusable<Done> {
-        let entity = permit!(self.living(cid, expected));
+        let entity = try_refusable!(self.live_entity(cid, expected));
         self.append(entity, None)
     }
 
@@ -289,9 +288,9 @@ impl Applying<'_> {
         Stored::node(self.group, identity, |key| self.overlay.peek(key))
     }
 
-    /// The life in which an edge's source is.
-    fn life_of(&mut self, node: Cid) -> Refusable<Generation> {
-        if self.living.holds(node) {
+    /// The current generation of an edge's source.
+    fn source_generation(&mut self, node: Cid) -> Refusable<Generation> {
+        if self.live_nodes.holds(node) {
             return Ok(Ok(Generation::FIRST));
         }
         let Some(Stored { head, .. }) = self.node(node)? else {
@@ -301,7 +300,7 @@ impl Applying<'_> {
             return Ok(Err(GraphError::EndpointDeleted { cid: node }));
         }
         if head.generation == Generation::FIRST {
-            self.living.add(node);
+            self.live_nodes.add(node);
         }
         Ok(Ok(head.generation))
     }
@@ -310,16 +309,16 @@ impl Applying<'_> {
         Stored::edge(self.group, identity, |key| self.overlay.get(key))
     }
 
-    /// An entity that may be changed.
-    fn living(&mut self, cid: Cid, expected: Expected) -> Refusable<Stored> {
+    /// Reads a live, unlocked entity.
+    fn live_entity(&mut self, cid: Cid, expected: Expected) -> Refusable<Stored> {
         let (found, other) = match expected {
             Expected::Node => (self.node(cid)?, Kind::Edge),
             Expected::Edge { .. } => (self.edge(cid)?, Kind::Node),
         };
         let Some(entity) = found else {
-            // Its creation may be acknowledged already. An edge is looked for before it is changed, which finishes that.
+            // A creation that is still locked may be acknowledged already. Edges are looked up before a change, which resolves the lock.
             if self.level >= FeatureLevel::NEW_NODES {
-                permit!(self.is_node_free(cid));
+                try_refusable!(self.check_node_unlocked(cid));
             }
             let is_other = match other {
                 Kind::Node => self.node(cid)?.is_some(),
@@ -331,7 +330,7 @@ impl Applying<'_> {
                 GraphError::NotFound { cid }
             }));
         };
-        permit!(self.is_free(&entity.key, cid));
+        try_refusable!(self.check_unlocked(&entity.key, cid));
         if entity.head.deleted {
             return Ok(Err(GraphError::Deleted { cid }));
         }
@@ -339,7 +338,7 @@ impl Applying<'_> {
             let ends = entity.head.target.ok_or(StoreError::Damaged("an edge"))?;
             let (source, ..) = rows::parse_edge_key(&entity.key)?;
             let source = self.node(source)?.ok_or(StoreError::Damaged("an edge's source"))?.head;
-            // An edge lives only while the lives of its ends do.
+            // An edge is live only while its endpoints are in the generations that it refers to.
             if source.living() != Some(ends.source_generation) || target_generation != ends.target_generation
             {
                 return Ok(Err(GraphError::Deleted { cid }));
@@ -348,7 +347,7 @@ impl Applying<'_> {
         Ok(Ok(entity))
     }
 
-    /// Appends a version to an entity. One without content deletes it.
+    /// Appends a version to an entity, or a tombstone if there is no content.
     fn append(&mut self, mut entity: Stored, content: Option<(Properties, Marks)>) -> Refusable<Done> {
         let (identity, previous, deleted) = (entity.identity, entity.version(), content.is_none());
         let (change, generation) = match (entity.head.deleted, deleted) {
@@ -369,7 +368,7 @@ impl Applying<'_> {
             None => None,
         };
         if (edge.is_some() || !marks.labels.is_empty())
-            && self.defined.guard.stops(edge.map(|((_, label, _), _)| label), Some(&entity.block), &block)?
+            && self.defined.guard.requires_check(edge.map(|((_, label, _), _)| label), Some(&entity.block), &block)?
         {
             let place = edge.map(|((source, label, _), target)| DeferredEdge {
                 label: label.to_owned(),
@@ -379,19 +378,19 @@ impl Applying<'_> {
             return Ok(Ok(Done { guarded: Some((block, place)), ..done }));
         }
         // A node's deletion also hides its edges.
-        self.prepare_single_write(entity.head.number == Some(self.clock) || deleted && edge.is_none())?;
+        self.prepare_single_write(entity.head.timestamp == Some(self.clock) || deleted && edge.is_none())?;
         let next =
             Next { version, generation, deleted, when: self.when(self.clock), activation: self.activation };
         self.log_change(identity, entity.head.kind(), next.when, Some(entity.head.index));
         if deleted && !mutant!(DeletedNodeCachedAsLive) {
-            self.living.remove(identity);
+            self.live_nodes.remove(identity);
         }
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)?;
         Ok(Ok(done))
     }
 }
 
-/// What a later version may keep of a block.
+/// The properties and marks that a later version may inherit.
 fn content(block: &[u8]) -> Result<(Properties, Marks), StoreError> {
     let (block, marks) = Block::decode_with_marks(block).map_err(|_| StoreError::Damaged("a block"))?;
     Ok((block.into_properties(), Marks { edge_key: None, ..marks }))

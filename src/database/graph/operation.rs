@@ -1,4 +1,4 @@
-//! What a client asks for, and the canonical form of it that enters the log.
+//! Client operations, and their canonical form in the log.
 //!
 //! [`Operation`] is the public type: easy to write, unordered, unchecked. A coordinator turns it
 //! into a [`GraphOperation`], which is sorted, checked against every limit and complete: applying it needs
@@ -40,13 +40,13 @@ pub enum Operation {
         /// The node's identity.
         cid: Cid,
     },
-    /// Creates an edge between two living nodes.
+    /// Creates an edge between two live nodes.
     CreateEdge {
-        /// The node it leaves.
+        /// The source node.
         source_cid: Cid,
-        /// The node it enters.
+        /// The target node.
         target_cid: Cid,
-        /// What the edge means. Not empty.
+        /// The edge's type. Not empty.
         label: String,
         /// Its properties.
         properties: HashMap<String, Value>,
@@ -65,19 +65,18 @@ pub enum Operation {
     },
 }
 
-/// What an operation may say beside the fields of its variant.
+/// The optional arguments of an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OperationDetails {
     /// For `CreateNode`: part of the first block, so that equal nodes can be kept apart.
     pub key: Option<String>,
     /// For updates: the properties to remove.
     pub unset: Vec<String>,
-    /// For operations on edges: the target's life as the coordinator read it, [`Generation::NONE`] where the
-    /// target does not live.
+    /// For edge operations: the target's generation as the coordinator read it, or [`Generation::NONE`] if the target is not live.
     pub target_generation: Option<Generation>,
 }
 
-/// Why an operation cannot enter the log. Nothing was changed; repeating it will not help.
+/// Why an operation cannot enter the log. Nothing was changed; a retry will not help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
     /// A property has no canonical form.
@@ -114,7 +113,7 @@ pub enum OperationError {
 pub struct Changes {
     /// Replaced or added.
     pub set: Properties,
-    /// Removed; removing what is not there is no error.
+    /// Removed. A missing property is not an error.
     pub unset: BTreeSet<String>,
 }
 
@@ -149,19 +148,19 @@ pub enum GraphOperation {
         /// The node's identity.
         cid: Cid,
     },
-    /// Creates an edge. Its first block is made when it is applied: it records the life of the source.
+    /// Creates an edge. Its first block records the source's generation, so it is built during apply.
     #[non_exhaustive]
     CreateEdge {
-        /// The node it leaves.
+        /// The source node.
         source: Cid,
-        /// The node it enters.
+        /// The target node.
         target: Cid,
-        /// What the edge means.
+        /// The edge's type.
         label: String,
         /// Its properties.
         properties: Properties,
-        /// The target's life as the coordinator read it. Not part of the operation's fingerprint: a
-        /// repeat through another coordinator may have read a later one.
+        /// The target's generation as the coordinator read it. The fingerprint omits it, because a retry through another coordinator may
+        /// have read a later one.
         target_generation: Generation,
     },
     /// Changes an edge's properties.
@@ -171,8 +170,7 @@ pub enum GraphOperation {
         cid: Cid,
         /// The change.
         changes: Changes,
-        /// The target's life as the coordinator read it; the edge lives only in the one it was created
-        /// for. Not part of the operation's fingerprint, like that of a creation.
+        /// The target's generation as the coordinator read it, which must be the edge's. The fingerprint omits it, as for a creation.
         target_generation: Generation,
     },
     /// Deletes an edge.
@@ -180,7 +178,7 @@ pub enum GraphOperation {
     DeleteEdge {
         /// The edge's identity.
         cid: Cid,
-        /// The target's life as the coordinator read it, as in an update.
+        /// The target's generation as the coordinator read it, as in an update.
         target_generation: Generation,
     },
 }
@@ -190,12 +188,12 @@ pub enum GraphOperation {
 pub enum RoutingKey {
     /// In the partition of this identity.
     Identity(Cid),
-    /// In the partition of this edge's source, which the edge's CID does not tell: a receipt told it, or
-    /// the nodes must be asked (see [`crate::read::contains`]).
+    /// In the partition of this edge's source, which the edge's CID does not reveal. It is known from a receipt, or by asking the nodes
+    /// (see [`crate::read::contains`]).
     Edge(Cid),
 }
 
-/// The place of an operation.
+/// The key that determines an operation's partition.
 #[must_use]
 pub fn routing_key(operation: &GraphOperation) -> RoutingKey {
     match operation {

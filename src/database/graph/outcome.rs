@@ -1,10 +1,10 @@
-//! What comes of an operation, and its stored form.
+//! The outcomes of operations, and their stored form.
 
 use kotoba_consensus::raft::Index;
 
 use crate::{Cid, Kind};
 
-/// The answer to an operation that was carried out. The caller adds the partition.
+/// The result of a successful operation. The caller adds the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The entity's identity.
@@ -18,20 +18,20 @@ pub struct Receipt {
 /// What an operation did to its entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Change {
-    /// It was not there, or deleted, and lives now.
+    /// It was absent or deleted, and is live now.
     Created,
     /// It has a new version.
     Changed,
     /// It was deleted.
     Deleted,
-    /// It was there as asked for: nothing was written.
+    /// It was already as requested: nothing was written.
     Unchanged,
-    /// It was created like this before, and has other properties by now: nothing was written.
+    /// It already exists, but was updated since its creation: nothing was written.
     ChangedSince,
 }
 
 impl Change {
-    /// Its name in answers.
+    /// Its name in responses.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,8 +44,8 @@ impl Change {
     }
 }
 
-/// Why an operation was refused when it was applied. It changed no entity. All but the session's own
-/// refusals are remembered as the request's outcome, so that a repeat gets the same answer.
+/// Why an operation was refused during apply. No entity changed. The session records all refusals but its own as the request's outcome, so
+/// that a retry gets the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GraphError {
     /// No entity has this identity in the partition.
@@ -53,25 +53,24 @@ pub enum GraphError {
         "{cid} does not exist; next: check the CID, and that it is the entity's identity and not one of its versions"
     )]
     NotFound {
-        /// What was named.
+        /// The requested entity.
         cid: Cid,
     },
     /// The entity was deleted, or is an edge whose source was. Creating it again brings it back.
     #[error("{cid} is deleted; next: create it again or read its history")]
     Deleted {
-        /// What was named.
+        /// The requested entity.
         cid: Cid,
     },
     /// A node was named where an edge is needed, or the other way round.
     #[error("{cid} is no {expected}; next: use the command for the other kind")]
     WrongKind {
-        /// What was named.
+        /// The requested entity.
         cid: Cid,
-        /// What the operation needs.
+        /// The kind that the operation needs.
         expected: Kind,
     },
-    /// The source of a new edge does not exist or is no node, or its target did not live when it was
-    /// looked up.
+    /// The source of a new edge does not exist or is not a node, or its target was not live when it was looked up.
     #[error("the edge's node {cid} does not exist; next: create the node first")]
     EndpointMissing {
         /// The source or the target.
@@ -89,8 +88,7 @@ pub enum GraphError {
         /// The entity.
         cid: Cid,
     },
-    /// The request is older than what the session remembers. Whether it was carried out is not known any
-    /// more; it is not carried out now.
+    /// The request is below the session's window. Whether it was executed is unknown; it is not executed now.
     #[error(
         "the outcome of this request is no longer remembered; next: read the entity to learn what became of it"
     )]
@@ -98,30 +96,30 @@ pub enum GraphError {
     /// The request's id was used before, for another operation.
     #[error("this request id was used for another operation; next: use a new id")]
     RequestReused,
-    /// The partition remembers as many clients as it can.
+    /// The partition's session table is full.
     #[error("the partition remembers as many clients as it can; next: reuse a client id")]
     TooManyClients,
-    /// The log entry is no command that this program understands.
+    /// The log entry is not a command that this program understands.
     #[error("the log entry is not a valid command")]
     Malformed,
-    /// A transaction has locked what the operation needs. It may be carried out later under the same id.
+    /// A transaction has locked a row that the operation needs. It may be retried under the same id.
     #[error("{cid} is locked by a transaction; next: try again in a moment")]
     Locked {
-        /// What is locked.
+        /// The locked entity.
         cid: Cid,
     },
-    /// The operation changes what a constraint is about. A transaction may carry it out under the same id.
+    /// The operation changes a constrained property. A transaction may execute it under the same id.
     #[error("{cid} is under a constraint; next: try again in a moment")]
     Guarded {
         /// The node.
         cid: Cid,
     },
-    /// That transaction found that it would break the constraint.
+    /// That transaction found a constraint violation.
     #[error("the operation would break a constraint; next: change its values")]
     Constraint,
 }
 
-/// What came of an operation.
+/// The result of an operation.
 pub type Outcome = Result<Receipt, GraphError>;
 
 impl GraphError {
@@ -146,7 +144,7 @@ impl GraphError {
         }
     }
 
-    /// The entity it speaks of.
+    /// The affected entity.
     #[must_use]
     pub const fn cid(&self) -> Option<Cid> {
         match self {
@@ -189,7 +187,7 @@ impl GraphError {
     }
 }
 
-/// `00 index cid [version, where it differs]`, or the error's code and its CID where it has one.
+/// `00 index cid [version, if it differs]`, or the error's code and its CID if it has one.
 pub(crate) fn encode_outcome(outcome: &Outcome, out: &mut Vec<u8>) {
     match outcome {
         Ok(receipt) => {

@@ -1,7 +1,7 @@
-//! The changes of one batch before they are committed: reads see them, the store does not yet.
+//! The write buffer of an apply batch: reads see its changes before the store does.
 //!
-//! Each touched row remembers what it added to the state digest before, so that the batch's effect on the
-//! digest falls out at the end, once per row however often it changed.
+//! Each touched row keeps its previous contribution to the state digest, so the digest is updated once per row at the end, however often
+//! the row changed.
 
 use std::{
     collections::BTreeMap,
@@ -15,14 +15,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{digest::row_sum, rows, stored::Rows};
 
-/// What is known of a row before the batch.
+/// A row's state before the batch.
 #[derive(Clone, Debug)]
 pub(crate) enum Before {
-    /// There is none.
     Absent,
-    /// Its value.
     Value(Bytes),
-    /// What it adds to the digest.
+    /// Only its contribution to the digest is known.
     Sum(u128),
 }
 
@@ -43,28 +41,28 @@ impl Before {
 /// A row that was touched.
 struct Slot {
     hash: u64,
-    /// The place of its details. Most rows are written without being read, do not count for the digest, and have none.
+    /// The index of its details. Most rows are blind writes outside the digest, and have none.
     details: Option<u32>,
     is_changed: bool,
 }
 
 struct Details {
     before: Before,
-    /// What the row adds to the digest now, if that was computed.
+    /// The row's current contribution to the digest, if that was computed.
     sum: Option<u128>,
 }
 
 /// A store and the changes that a batch makes to it.
 pub(crate) struct Overlay<'s> {
     store: &'s dyn ReadView,
-    /// Which rows the digest is of.
+    /// Selects the rows that the digest covers.
     counts: fn(&[u8]) -> bool,
-    /// One change for each slot, at the same place.
+    /// One change for each slot, at the same index.
     batch: Batch,
     slots: Vec<Slot>,
     details: Vec<Details>,
     places: HashTable<usize>,
-    /// The places that there were at the last scan. Most batches have none.
+    /// The slots in key order, as of the last scan. Most batches never scan.
     ordered: BTreeMap<Vec<u8>, usize>,
     ordered_slots: usize,
     /// Whether those include the rows of entities.
@@ -72,7 +70,7 @@ pub(crate) struct Overlay<'s> {
 }
 
 impl<'s> Overlay<'s> {
-    /// With room for so many rows.
+    /// An overlay with capacity for `rows` rows.
     pub(crate) fn new(store: &'s dyn ReadView, counts: fn(&[u8]) -> bool, rows: usize) -> Self {
         let (batch, slots) = (Batch::with_capacity(rows), Vec::with_capacity(rows));
         Self {
@@ -88,7 +86,6 @@ impl<'s> Overlay<'s> {
         }
     }
 
-    /// Makes room for so many more rows.
     pub(crate) fn reserve(&mut self, rows: usize) {
         self.batch.reserve(rows);
         self.slots.reserve(rows);
@@ -100,7 +97,7 @@ impl<'s> Overlay<'s> {
         self.slots.len()
     }
 
-    /// Where a row is, or else the hash of its key.
+    /// The slot of a row, or else the hash of its key.
     fn find(&self, key: &[u8]) -> Result<usize, u64> {
         let hash = xxh3_64(key);
         self.places.find(hash, |&at| self.batch.change(at).key == key).copied().ok_or(hash)
@@ -125,13 +122,12 @@ impl<'s> Overlay<'s> {
         &mut self.details[place as usize]
     }
 
-    /// Where a row is, after the store was asked for it if need be.
+    /// The slot of a row, which is read from the store if necessary.
     fn load(&mut self, key: &[u8]) -> Result<usize, StoreError> {
         self.find(key).or_else(|hash| Ok(self.touch(key, hash, Before::of(self.store.get(key)?))))
     }
 
-    /// Reads the rows of ascending keys ahead in one scan, for as long as they lie close together. That costs a tenth of a
-    /// lookup for each row that it passes.
+    /// Prefetches the rows of ascending keys in one scan, while they are dense. Each scanned row costs a tenth of a point lookup.
     pub(crate) fn preload(&mut self, keys: &[Vec<u8>]) -> Result<(), StoreError> {
         const PASSED_PER_KEY: usize = 4;
         let (Some(first), Some(last), true) = (keys.first(), keys.last(), keys.is_sorted()) else {
@@ -171,13 +167,12 @@ impl<'s> Overlay<'s> {
         })
     }
 
-    /// The same, but the store's answer is not remembered: for a row that is hardly read twice, and whose writer says what
-    /// was there.
+    /// Like [`Self::get`], without caching the row: for rows that are rarely read twice, and whose writer supplies their [`Before`].
     pub(crate) fn peek(&mut self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if self.find(key).is_ok() { self.get(key) } else { self.store.get(key) }
     }
 
-    /// Sets a row, and returns what it adds to the digest.
+    /// Sets a row, and returns its contribution to the digest.
     pub(crate) fn put(&mut self, key: &[u8], value: &[&[u8]], before: Before) -> u128 {
         let at = self.change(key, Some(value), before);
         let sum = row_sum(key, self.batch.change(at).value.expect("it was just set"));
@@ -185,7 +180,7 @@ impl<'s> Overlay<'s> {
         sum
     }
 
-    /// Sets a row of which nothing is known but that the store may hold it.
+    /// Sets a row whose previous value the caller does not know.
     pub(crate) fn replace(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let at = self.load(key)?;
         self.rewrite(at, Some(&[value]));
@@ -197,7 +192,7 @@ impl<'s> Overlay<'s> {
         self.change(key, None, before);
     }
 
-    /// `before` says what the store holds; it counts only where the batch has not touched the row yet.
+    /// `before` is the row's state in the store. It is ignored if the batch has already touched the row.
     fn change(&mut self, key: &[u8], value: Option<&[&[u8]]>, before: Before) -> usize {
         let at = self.find(key).unwrap_or_else(|hash| self.touch(key, hash, before));
         self.rewrite(at, value);
@@ -260,7 +255,7 @@ impl<'s> Overlay<'s> {
         self.scan(range, limit)
     }
 
-    /// The changes as a batch for the store, and what they add to the digest.
+    /// The changes as a batch for the store, and the digest's delta.
     pub(crate) fn finish(self) -> (Batch, u128) {
         let Self { counts, mut batch, slots, details, .. } = self;
         let (mut slots, mut delta) = (slots.iter(), 0_u128);
@@ -283,7 +278,7 @@ impl<'s> Overlay<'s> {
     }
 }
 
-/// Rows that the digest does not count: what the store held there does not matter.
+/// Writes rows outside the digest, whose previous values do not matter.
 impl Rows for Overlay<'_> {
     fn add(&mut self, key: &[u8], row: &[&[u8]]) {
         self.change(key, Some(row), Before::Absent);
@@ -306,35 +301,35 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// With values that lie in the batch and larger ones, and scans between the changes.
+        /// Covers inline and large values, and scans between the changes.
         #[test]
         fn it_is_an_ordered_map_whose_digest_is_that_of_its_rows(
             batches in vec(vec((0_u8..7, 0_u8..24, 0_usize..700), 0..60), 1..5),
         ) {
-            let (store, mut twin, mut digest) = (MemoryStore::new(), BTreeMap::new(), 0_u128);
+            let (store, mut model, mut digest) = (MemoryStore::new(), BTreeMap::new(), 0_u128);
             for steps in batches {
                 let mut overlay = Overlay::new(&store, |_| true, 0);
                 for (step, id, length) in steps {
                     let (key, value) = (vec![0, 0, 0, 1, id], Bytes::from(vec![id ^ step; length]));
-                    let before = Before::of(twin.get(&key).cloned());
+                    let before = Before::of(model.get(&key).cloned());
                     match step {
-                        0 => prop_assert_eq!(overlay.get(&key)?, twin.get(&key).cloned()),
-                        1 => prop_assert_eq!(overlay.peek(&key)?, twin.get(&key).cloned()),
+                        0 => prop_assert_eq!(overlay.get(&key)?, model.get(&key).cloned()),
+                        1 => prop_assert_eq!(overlay.peek(&key)?, model.get(&key).cloned()),
                         2 => {
                             overlay.put(&key, &[&value[..length / 2], &value[length / 2..]], before);
-                            twin.insert(key, value);
+                            model.insert(key, value);
                         }
                         3 => {
                             overlay.replace(&key, &value)?;
-                            twin.insert(key, value);
+                            model.insert(key, value);
                         }
                         4 => {
                             overlay.remove(&key, before);
-                            twin.remove(&key);
+                            model.remove(&key);
                         }
                         5 => overlay.preload(&Vec::from_iter((id..24).step_by(1 + length % 23).map(|id| vec![0, 0, 0, 1, id])))?,
                         _ => {
-                            let rows: Vec<_> = twin.clone().split_off(&key).into_iter().take(length % 9).collect();
+                            let rows: Vec<_> = model.clone().split_off(&key).into_iter().take(length % 9).collect();
                             prop_assert_eq!(overlay.scan(&KeyRange { start: key, end: None }, length % 9)?, rows);
                         }
                     }
@@ -342,9 +337,9 @@ mod tests {
                 let (batch, delta) = overlay.finish();
                 store.commit(batch)?;
                 digest = digest.wrapping_add(delta);
-                prop_assert_eq!(digest, twin.iter().map(|(key, row)| row_sum(key, row)).fold(0, u128::wrapping_add));
+                prop_assert_eq!(digest, model.iter().map(|(key, row)| row_sum(key, row)).fold(0, u128::wrapping_add));
                 let stored = Overlay::new(&store, |_| true, 0).scan(&KeyRange::prefix(&[]), usize::MAX)?;
-                prop_assert_eq!(stored, Vec::from_iter(twin.clone()));
+                prop_assert_eq!(stored, Vec::from_iter(model.clone()));
             }
         }
     }

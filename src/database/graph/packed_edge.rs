@@ -56,7 +56,7 @@ impl Prefix {
 
     fn head(&self) -> Head {
         let when =
-            When { index: Index(self.index), number: Some(Timestamp(self.timestamp)), stamp: self.stamp };
+            When { index: Index(self.index), timestamp: Some(Timestamp(self.timestamp)), stamp: self.stamp };
         Head::first(when.into(), Some(self.target()))
     }
 }
@@ -83,7 +83,7 @@ fn write_span(writer: &mut Writer, position: usize, (source, label): (Cid, &str)
 
 /// The packed row for a first version. `None`: the head is not that of one, or the block lacks a span.
 pub(super) fn pack(key: &[u8], head: &Head, block: &[u8]) -> Option<Vec<u8>> {
-    let (target, timestamp) = (head.target?, head.number?);
+    let (target, timestamp) = (head.target?, head.timestamp?);
     let (source, label, _) = rows::parse_edge_key(key).ok()?;
     let mut writer = Writer::with_capacity(SPAN_BYTES + label.len());
     let ranges: [Range<usize>; 3] = std::array::from_fn(|position| {
@@ -113,7 +113,7 @@ pub(super) fn pack(key: &[u8], head: &Head, block: &[u8]) -> Option<Vec<u8>> {
     Some(row)
 }
 
-/// The bytes before and behind the first occurrence of a span.
+/// The bytes before and after the first occurrence of a span.
 fn cut<'b>(bytes: &'b [u8], span: &[u8]) -> Option<(&'b [u8], &'b [u8])> {
     let start = bytes.windows(span.len()).position(|window| window[0] == span[0] && window == span)?;
     Some((&bytes[..start], &bytes[start + span.len()..]))
@@ -163,7 +163,7 @@ mod tests {
             let block = edge.encode_with(&Marks { edge_key, types, ..Marks::default() }).unwrap();
             let key = rows::out_key(GroupId(1), source, &edge.label, Cid::of(&block));
             let stamp = stamp.map(|bytes| Stamp::split(&bytes).unwrap().0);
-            let when = When { index: Index(index), number: Some(Timestamp(timestamp)), stamp };
+            let when = When { index: Index(index), timestamp: Some(Timestamp(timestamp)), stamp };
             let head = Head::first(rows::Creation { when, id }, Some(FarEnd { node, source_generation, target_generation }));
 
             let row = pack(&key, &head, &block).unwrap();

@@ -1,8 +1,7 @@
-//! Reading a group's graph, from the store or from a view of it.
+//! Non-transactional reads of one group's graph, from the store or a view.
 //!
-//! Everything here answers for one group. An edge lives with its source: whether the source's life is over
-//! is checked here, the target lives elsewhere and is the caller's to check: an edge is visible only while
-//! [`EdgeEnds::target_generation`] is the generation of the living target ([`living_generation`]).
+//! An edge is stored with its source, whose generation is checked here. The target may be in another group, so the caller must check that
+//! [`EdgeEnds::target_generation`] is the target's [`living_generation`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,18 +25,18 @@ use crate::{
     stored::{Later, Stored},
 };
 
-/// A node or an edge as it is now.
+/// The current state of a node or an edge.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entity {
     /// Its identity.
     pub cid: Cid,
     /// Its current version; its identity while there is only the first.
     pub version: Cid,
-    /// Whether its life is over: deleted, or an edge whose source's life is over.
+    /// Whether it is deleted, or is an edge whose source's generation has ended.
     pub deleted: bool,
-    /// Counts its lives.
+    /// Its generation.
     pub generation: Generation,
-    /// What it is.
+    /// Its kind, with its key or endpoints.
     pub detail: Detail,
     /// All its properties; none while deleted.
     pub properties: Properties,
@@ -45,7 +44,7 @@ pub struct Entity {
     pub index: Index,
 }
 
-/// What an entity is.
+/// The fields specific to a node or an edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// A node.
@@ -57,18 +56,18 @@ pub enum Detail {
     Edge(EdgeEnds),
 }
 
-/// What an edge connects.
+/// An edge's label and endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeEnds {
-    /// What the edge means.
+    /// The edge's type.
     pub label: String,
-    /// The node it leaves.
+    /// The source node.
     pub source: Cid,
-    /// The node it enters.
+    /// The target node.
     pub target: Cid,
-    /// The source's life it belongs to.
+    /// The source's generation.
     pub source_generation: Generation,
-    /// The target's life it belongs to.
+    /// The target's generation.
     pub target_generation: Generation,
 }
 
@@ -88,7 +87,7 @@ impl Entity {
 pub struct EdgeRef {
     /// The edge's identity.
     pub edge: Cid,
-    /// What it connects.
+    /// Its label and endpoints.
     pub ends: EdgeEnds,
 }
 
@@ -97,28 +96,26 @@ pub struct EdgeRef {
 pub struct VersionRecord {
     /// The CID of its block.
     pub version: Cid,
-    /// Whether it ended a life.
+    /// Whether it is a tombstone.
     pub deleted: bool,
-    /// Which life it belongs to.
+    /// Its generation.
     pub generation: Generation,
     /// All properties after the change.
     pub properties: Properties,
-    /// The log position that brought it.
+    /// The log index that wrote it.
     pub index: Index,
 }
 
-/// Where a paged read begins and how much it may do.
+/// The start and the limits of a paged read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Opaque: what the page before said; `None` to begin.
+    /// The opaque cursor from the previous page, or `None` to begin.
     pub after: Option<Vec<u8>>,
     /// The most items to return.
     pub limit: usize,
-    /// The most rows to look at; a selective read may return fewer items than `limit` and still not be at
-    /// the end.
+    /// The most rows to examine. A selective read may return fewer than `limit` items before the end.
     pub examine: usize,
-    /// About how many bytes of properties, or of edges, to return at most; a page that is not the last has one item at
-    /// least, however large.
+    /// The approximate limit on the bytes of properties or edges. Every page but the last has at least one item, however large.
     pub bytes: usize,
 }
 
@@ -130,7 +127,7 @@ impl Page {
     }
 }
 
-/// What an edge without its label and properties counts for in a page's bytes: about two CIDs as text.
+/// The size that a page counts for an edge without its label and properties: about two CIDs as text.
 pub const EDGE_BYTES: usize = 150;
 
 /// A page of items.
@@ -142,11 +139,11 @@ pub struct PageOf<T> {
     pub resume: Option<Vec<u8>>,
 }
 
-/// Whether this group holds the block, and so the entity it belongs to. An edge's or a version's CID does
-/// not tell its partition, so every node is asked this for its groups. Only collection and erasure turn it false.
+/// Whether this group holds the block, and so its entity. The CID of an edge or a version does not reveal its partition, so every node is
+/// asked for its groups. Only collection and erasure turn the result false.
 ///
 /// # Errors
-/// Where the store fails.
+/// If the store fails.
 pub fn contains(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<bool, StoreError> {
     for table in [NODE, EDGE, VERSION] {
         if view.get(&rows::key(group, table, &[cid.digest()]))?.is_some() {
@@ -159,7 +156,7 @@ pub fn contains(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<bool, 
 /// The group among these that holds the block.
 ///
 /// # Errors
-/// Where the store fails.
+/// If the store fails.
 pub fn locate(
     view: &impl ReadView,
     groups: impl IntoIterator<Item = GroupId>,
@@ -176,7 +173,7 @@ pub fn locate(
 /// The bytes of a block: first blocks and versions alike.
 ///
 /// # Errors
-/// Where the store fails.
+/// If the store fails.
 pub fn block(view: &impl ReadView, group: GroupId, cid: Cid) -> Result<Option<Bytes>, StoreError> {
     if let Some(entity) = Stored::any(view, group, cid)? {
         return (!entity.head.is_truncated).then(|| entity.first(view).map(|(_, block)| block)).transpose();
@@ -197,7 +194,7 @@ pub enum IfTruncated {
 /// Like [`block`], with a choice for truncated entities.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn block_or(
     view: &impl ReadView,
     group: GroupId,
@@ -221,10 +218,10 @@ pub fn block_or(
     outline.map(Some).map_err(|_| StoreError::Damaged("an entity"))
 }
 
-/// An entity by its identity; `None` where the group has none of this identity.
+/// An entity by its identity, or `None` if the group does not have it.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn entity(view: &impl ReadView, group: GroupId, identity: Cid) -> Result<Option<Entity>, StoreError> {
     let Some(Stored { key, head, block, .. }) = Stored::any(view, group, identity)? else { return Ok(None) };
     let mut entity = entity_of(&key, head, &block)?;
@@ -234,10 +231,10 @@ pub fn entity(view: &impl ReadView, group: GroupId, identity: Cid) -> Result<Opt
     Ok(Some(entity))
 }
 
-/// The current generation of a node that lives; `None` where it does not exist, is deleted or is an edge.
+/// The generation of a live node. `None` if it does not exist, is deleted or is an edge.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn living_generation(
     view: &impl ReadView,
     group: GroupId,
@@ -247,10 +244,10 @@ pub fn living_generation(
     row.map_or(Ok(None), |row| Head::parse(&row).map(|head| head.living()))
 }
 
-/// Whether a life goes on that a node of this group has begun. Costs less than [`living_generation`].
+/// Whether a generation that a node of this group has begun is still live. Cheaper than [`living_generation`].
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn lives(
     view: &impl ReadView,
     group: GroupId,
@@ -261,11 +258,11 @@ pub fn lives(
     Ok(ended.map_or(Ok(Generation::FIRST), |row| rows::parse_ended_row(&row))? == generation)
 }
 
-/// Lives from which on one pass over those that ended costs less than a look-up for each.
+/// The number of nodes from which one scan of the ended generations is cheaper than a lookup for each.
 #[cfg(any(feature = "node", test))]
-const MANY_LIVES: usize = 32;
+const SCAN_NODES_MIN: usize = 32;
 
-/// [`lives`] of several. Mostly few nodes have ever ended a life: then these are read, and nobody is looked up.
+/// [`lives`] for several nodes. Usually few nodes were ever deleted, and then one scan of those replaces the lookups.
 #[cfg(any(feature = "node", test))]
 #[doc(hidden)]
 pub fn which_live(
@@ -274,27 +271,27 @@ pub fn which_live(
     wanted: &[(Cid, u64)],
 ) -> Result<Vec<bool>, StoreError> {
     let one_by_one =
-        || wanted.iter().map(|&(node, life)| lives(&view, group, node, Generation(life))).collect();
-    if wanted.len() < MANY_LIVES {
+        || wanted.iter().map(|&(node, generation)| lives(&view, group, node, Generation(generation))).collect();
+    if wanted.len() < SCAN_NODES_MIN {
         return one_by_one();
     }
     let (all, page) = (KeyRange::prefix(&rows::key(group, rows::ENDED, &[])), Page::first(wanted.len()));
-    let life = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
+    let generation = |key: &[u8], row: &[u8]| Ok(Some((rows::parse_node_key(key)?, rows::parse_ended_row(row)?)));
     let PageOf { items: ended, resume: None } =
-        scan(view, &all, None, &mut PageBudget::of(&page), |_| 0, life)?
+        scan(view, &all, None, &mut PageBudget::of(&page), |_| 0, generation)?
     else {
         return one_by_one();
     };
     let now = |node| {
         ended.binary_search_by_key(node, |&(node, _)| node).map_or(Generation::FIRST, |at| ended[at].1)
     };
-    Ok(wanted.iter().map(|(node, life)| now(node) == Generation(*life)).collect())
+    Ok(wanted.iter().map(|(node, generation)| now(node) == Generation(*generation)).collect())
 }
 
-/// All retained versions of an entity, oldest first; `None` where the group has none of this identity.
+/// All retained versions of an entity, oldest first, or `None` if the group does not have it.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn history(
     view: &impl ReadView,
     group: GroupId,
@@ -355,10 +352,10 @@ pub fn history_page(
     Ok(Some(page))
 }
 
-/// The edges that leave a node, of one label or of any. Empty where the node does not live here.
+/// A node's outgoing edges, of one label or of any. Empty if the node is not live in this group.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn out_edges(
     view: &impl ReadView,
     group: GroupId,
@@ -377,10 +374,10 @@ pub fn out_edges(
     })
 }
 
-/// The edges that enter a node and live in this group (with their sources, which are checked here).
+/// A node's incoming edges that this group stores and whose sources are live.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn in_edges(
     view: &impl ReadView,
     group: GroupId,
@@ -396,10 +393,10 @@ pub fn in_edges(
     })
 }
 
-/// All edges of one label in this group whose sources live.
+/// All edges of one label in this group whose sources are live.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn edges_by_label(
     view: &impl ReadView,
     group: GroupId,
@@ -419,8 +416,7 @@ pub fn edges_by_label(
     })
 }
 
-/// Edges by one of their ends. What names a place between two pages is the key that release 0.1 has there: a reader may go
-/// from a node of that release to another one.
+/// Scans edges by one endpoint. The cursor is a key of release 0.1, because a reader may switch to or from a node of that release.
 fn edges(
     view: &dyn ReadView,
     group: GroupId,
@@ -444,18 +440,18 @@ fn edges(
     Ok(PageOf { resume: found.resume.map(|key| within(key, old)), ..found })
 }
 
-/// All living entities of this group, in the order of their identities' digests. [`living_of_kind`] is much faster.
+/// All live entities of this group, in the order of their identities' digests. [`living_of_kind`] is much faster.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn living(view: &impl ReadView, group: GroupId, page: &Page) -> Result<PageOf<Entity>, StoreError> {
     living_by_identity(view, group, page, None, |_| true)
 }
 
-/// All living nodes, or edges, or both, in the order in which they lie in the store.
+/// All live nodes, edges or both, in storage order.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn living_of_kind(
     view: &impl ReadView,
     group: GroupId,
@@ -465,7 +461,7 @@ pub fn living_of_kind(
     marked_of_kind(view, group, kind, page, &mut BTreeMap::new())
 }
 
-/// The same, and what the blocks say beside their properties, where they do.
+/// Like [`living_of_kind`], and collects the entities' non-empty marks.
 #[doc(hidden)]
 pub fn marked_of_kind(
     view: &dyn ReadView,
@@ -477,10 +473,10 @@ pub fn marked_of_kind(
     living_where(view, group, page, kind, &[], |_| true, marks)
 }
 
-/// The living nodes that have one of these keys.
+/// The live nodes that have one of these keys.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn by_keys(
     view: &impl ReadView,
     group: GroupId,
@@ -493,16 +489,16 @@ pub fn by_keys(
         None => level_of(view, group)? >= FeatureLevel::CATALOGUE,
     };
     if !is_by_index {
-        // A replica that does not know the question may go on, or has begun.
+        // A replica without the key index may serve the next page, or has served the previous one.
         return living_where(view, group, page, Some(Kind::Node), &[], is_wanted, &mut BTreeMap::new());
     }
-    let (mut room, mut items) = (PageBudget::of(page), Vec::new());
+    let (mut budget, mut items) = (PageBudget::of(page), Vec::new());
     for prefix in wanted.iter().map(|key| keys::prefix(group, key)).collect::<BTreeSet<_>>() {
-        if room.is_used_up() {
+        if budget.is_used_up() {
             return Ok(PageOf { items, resume: Some(prefix) });
         }
         let after = page.after.as_deref().filter(|after| **after > *prefix);
-        let found = scan(view, &KeyRange::prefix(&prefix), after, &mut room, size_of_entity, |key, _| {
+        let found = scan(view, &KeyRange::prefix(&prefix), after, &mut budget, size_of_entity, |key, _| {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
             Ok(entity(view, group, Cid::from_digest(*identity))?.filter(is_wanted))
         })?;
@@ -514,10 +510,10 @@ pub fn by_keys(
     Ok(PageOf { items, resume: None })
 }
 
-/// The living entities whose property `name` equals `value`.
+/// The live entities whose property `name` equals `value`.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn by_property(
     view: &impl ReadView,
     group: GroupId,
@@ -525,12 +521,12 @@ pub fn by_property(
     value: &Value,
     page: &Page,
 ) -> Result<PageOf<Entity>, StoreError> {
-    let trace = trace_of(name, value);
+    let pattern = byte_pattern(name, value);
     let has = |entity: &Entity| entity.properties.get(name) == Some(value);
-    living_where(view, group, page, None, &trace, has, &mut BTreeMap::new())
+    living_where(view, group, page, None, &pattern, has, &mut BTreeMap::new())
 }
 
-/// The same by the index, where only nodes with labels have the property. Pages end where those of a scan could.
+/// Like [`by_property`], through the index, if only labelled nodes have the property. Its cursors are compatible with a scan's.
 #[cfg(feature = "node")]
 pub(super) fn by_index(
     view: &dyn ReadView,
@@ -557,13 +553,13 @@ pub(super) fn by_index(
     Ok(PageOf { resume, ..found })
 }
 
-/// What a block with this property contains: blocks have one encoding.
-fn trace_of(name: &str, value: &Value) -> Vec<u8> {
-    let mut trace = dag_cbor::Writer::default();
-    trace.text(name);
-    let name = trace.bytes().to_vec();
-    // Two numbers are equal and not the same bytes.
-    if has_zero(value) || trace.value(value).is_err() { name } else { trace.finish() }
+/// A byte pattern that every block with this property contains, because the encoding is canonical.
+fn byte_pattern(name: &str, value: &Value) -> Vec<u8> {
+    let mut pattern = dag_cbor::Writer::default();
+    pattern.text(name);
+    let name = pattern.bytes().to_vec();
+    // `0.0` and `-0.0` are equal but encoded differently.
+    if has_zero(value) || pattern.value(value).is_err() { name } else { pattern.finish() }
 }
 
 fn has_zero(value: &Value) -> bool {
@@ -575,10 +571,10 @@ fn has_zero(value: &Value) -> bool {
     }
 }
 
-/// The living edges of a label, with their properties.
+/// The live edges of a label, with their properties.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn edges_with_label(
     view: &impl ReadView,
     group: GroupId,
@@ -589,14 +585,13 @@ pub fn edges_with_label(
     living_where(view, group, page, Some(Kind::Edge), &[], has, &mut BTreeMap::new())
 }
 
-/// Nodes lie by identity, edges by source. Only blocks that contain `trace` are decoded: most of a scan is spent on what
-/// nobody wants.
+/// Nodes are sorted by identity, edges by source. Only blocks that contain `pattern` are decoded, since most rows do not match.
 fn living_where(
     view: &dyn ReadView,
     group: GroupId,
     page: &Page,
     kind: Option<Kind>,
-    trace: &[u8],
+    pattern: &[u8],
     wanted: impl Fn(&Entity) -> bool,
     marked: &mut BTreeMap<Cid, Marks>,
 ) -> Result<PageOf<Entity>, StoreError> {
@@ -605,13 +600,13 @@ fn living_where(
         None => level_of(&view, group)? == FeatureLevel::FIRST,
     };
     if is_by_identity {
-        // Another replica, which may run release 0.1, has answered before or will go on.
+        // A replica of release 0.1 may have served the previous page, or may serve the next.
         return living_by_identity(view, group, page, kind, wanted);
     }
-    let trace = memchr::memmem::Finder::new(trace);
+    let pattern = memchr::memmem::Finder::new(pattern);
     let mut sources = Sources::new(view, group);
     let mut visible = |key: &[u8], row: &[u8]| {
-        if trace.find(row).is_none() {
+        if pattern.find(row).is_none() {
             return Ok(None);
         }
         let (head, block) = Head::split(key, row)?;
@@ -631,17 +626,17 @@ fn living_where(
     };
     let nodes = KeyRange::prefix(&rows::key(group, NODE, &[]));
     let edges = KeyRange::prefix(&rows::key(group, OUT, &[]));
-    let (after, mut room) = (page.after.as_deref(), PageBudget::of(page));
+    let (after, mut budget) = (page.after.as_deref(), PageBudget::of(page));
     let is_among_edges = after.is_some_and(|after| after >= &edges.start[..]);
     if kind == Some(Kind::Edge) || is_among_edges {
-        return scan(view, &edges, after, &mut room, size_of_entity, visible);
+        return scan(view, &edges, after, &mut budget, size_of_entity, visible);
     }
-    let mut found = scan(view, &nodes, after, &mut room, size_of_entity, &mut visible)?;
+    let mut found = scan(view, &nodes, after, &mut budget, size_of_entity, &mut visible)?;
     if kind.is_none() && found.resume.is_none() {
-        if room.is_used_up() {
+        if budget.is_used_up() {
             found.resume = Some(edges.start);
         } else {
-            let more = scan(view, &edges, None, &mut room, size_of_entity, visible)?;
+            let more = scan(view, &edges, None, &mut budget, size_of_entity, visible)?;
             found.items.extend(more.items);
             found.resume = more.resume;
         }
@@ -659,14 +654,14 @@ fn living_by_identity(
 ) -> Result<PageOf<Entity>, StoreError> {
     let after = page.after.as_deref().map(|after| after.get(KEY_PREFIX..).unwrap_or_default());
     let mut entities = Entities::new(view, group, after);
-    let mut room = PageBudget::of(page);
+    let mut budget = PageBudget::of(page);
     let (mut items, mut last): (Vec<Entity>, Option<Cid>) = (Vec::new(), None);
     while let Some(Stored { identity, key, head, block }) = entities.next()? {
-        if room.is_used_up() {
+        if budget.is_used_up() {
             let resume = last.map(|last| rows::key(group, released::FIRST, &[last.digest()]));
             return Ok(PageOf { items, resume });
         }
-        room.examined += 1;
+        budget.examined += 1;
         last = Some(identity);
         if head.deleted || kind.is_some_and(|kind| kind != head.kind()) {
             continue;
@@ -678,17 +673,17 @@ fn living_by_identity(
                 Detail::Edge(ends) => lives(&view, group, ends.source, ends.source_generation)?,
             };
         if is_visible {
-            room.note(size_of_entity(&entity));
+            budget.note(size_of_entity(&entity));
             items.push(entity);
         }
     }
     Ok(PageOf { items, resume: None })
 }
 
-/// The lives of sources, for whoever reads edges in their order.
+/// Checks the generations of sources by a merge join with a scan of edges.
 struct Sources<'v> {
     group: GroupId,
-    /// Nodes whose first life is over, in the same order.
+    /// The nodes whose first generation has ended, in the same order.
     ended: Cursor<'v>,
 }
 
@@ -710,7 +705,7 @@ fn size_of_edge(edge: &EdgeRef) -> usize {
     edge.ends.label.len() + EDGE_BYTES
 }
 
-/// What an entity without its properties counts for in a page's bytes: about four CIDs as text.
+/// The size that a page counts for an entity without its properties: about four CIDs as text.
 const ENTITY_BYTES: usize = 250;
 
 fn size_of_entity(entity: &Entity) -> usize {
@@ -722,7 +717,7 @@ fn scan<T>(
     view: &dyn ReadView,
     range: &KeyRange,
     after: Option<&[u8]>,
-    room: &mut PageBudget<'_>,
+    budget: &mut PageBudget<'_>,
     size: impl Fn(&T) -> usize,
     mut item: impl FnMut(&[u8], &[u8]) -> Result<Option<T>, StoreError>,
 ) -> Result<PageOf<T>, StoreError> {
@@ -736,17 +731,17 @@ fn scan<T>(
         return Ok(PageOf { items, resume: None });
     }
     view.scan(&range, Order::Ascending, &mut |key, value| {
-        if room.is_used_up() {
+        if budget.is_used_up() {
             more = true;
             return ControlFlow::Break(());
         }
-        room.examined += 1;
+        budget.examined += 1;
         last.clear();
         last.extend_from_slice(key);
         match item(key, value) {
             Ok(None) => {}
             Ok(Some(found)) => {
-                room.note(size(&found));
+                budget.note(size(&found));
                 items.push(found);
             }
             Err(error) => {
@@ -785,7 +780,7 @@ impl<'p> PageBudget<'p> {
     }
 }
 
-/// An entity from its row. Whether an edge's source lives is not looked at.
+/// Decodes an entity's row, without checking that an edge's source is live.
 pub(super) fn entity_of(key: &[u8], head: Head, block: &[u8]) -> Result<Entity, StoreError> {
     marked_entity_of(key, head, block).map(|(entity, _)| entity)
 }

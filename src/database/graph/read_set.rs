@@ -22,15 +22,15 @@ const COARSE_PREDICATES_MAX: usize = 4096;
 const SMALL_PREDICATES_MAX: usize = 1024;
 /// Predicates beyond which a part of a larger read set enters the log in its coarse form.
 const ENTRY_PREDICATES_MAX: usize = 256;
-/// Predicates that all partitions get in one question, which a node is sent once.
+/// The most predicates that are broadcast to all partitions in one operation, which is sent once per node.
 const COMMON_PREDICATES_MAX: usize = 32;
 /// Predicates in one validation request.
 const REQUEST_PREDICATES_MAX: usize = 16_384;
 /// Requests in one round of validation. The round has one deadline.
 const ROUND_REQUESTS_MAX: usize = 256;
-/// Predicates in one round, about.
+/// The approximate number of predicates in one round.
 const ROUND_PREDICATES_MAX: usize = 1 << 18;
-/// What a later page counts for among them: it examines thousands of change rows.
+/// The weight of a continuation page, in predicates: it examines thousands of change rows.
 const PAGE_PREDICATES: usize = ROUND_PREDICATES_MAX / 4;
 
 /// The predicates of all reads of a transaction, whether they found anything or not.
@@ -49,7 +49,7 @@ pub struct ReadSet {
 }
 
 impl ReadSet {
-    /// About the memory of one predicate.
+    /// The approximate memory of one predicate.
     pub const PREDICATE_BYTES: usize = 64;
 
     /// Adds a read that these partitions serve.
@@ -271,12 +271,12 @@ pub struct Validation<'a> {
     shared: Option<Vec<Query>>,
 }
 
-/// One request of a [`Validation`]. The caller serves it like any read, and resolves the locks that it meets.
+/// One request of a [`Validation`]. The caller serves it like any read, resolving any locks.
 #[derive(Clone, Debug)]
 pub struct Check {
-    /// Where it goes.
+    /// The partition to read.
     pub partition: GroupId,
-    /// What it asks.
+    /// The read operation.
     pub question: Arc<ReadOp>,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,
@@ -291,7 +291,7 @@ enum Scope {
     LocalProbe,
 }
 
-/// A question, and the number of its predicates.
+/// A read operation, and the number of its predicates.
 #[derive(Clone, Debug)]
 struct Query(Arc<ReadOp>, usize);
 

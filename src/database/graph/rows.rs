@@ -1,8 +1,7 @@
-//! The rows of a group in the graph store. `docs/internals/graph-format.md` is the table of them.
+//! The tables and row formats of a group in the graph store: see `docs/internals/graph-format.md`.
 //!
-//! A key is the group (four bytes, big-endian), one byte for the table, and what identifies the row. CIDs
-//! stand as their 32-byte digests. Numbers in values are little-endian; those in keys are big-endian, so
-//! that rows sort by them.
+//! A key is the group (four bytes, big-endian), one byte for the table, and the row's suffix. CIDs are stored as their 32-byte digests.
+//! Integers are little-endian in values, and big-endian in keys so that rows sort by them.
 
 use std::borrow::Cow;
 
@@ -18,29 +17,29 @@ use crate::{Cid, EdgeBlock, Generation, Kind, block::is_initial_version, commit:
 pub(crate) const APPLIED: u8 = 0x00;
 /// Present while an import is under way.
 pub(crate) const IMPORTING: u8 = 0x01;
-/// Figures of the whole group: see `session`.
+/// The group's session counters: see `session`.
 pub(crate) const COUNTERS: u8 = 0x02;
 /// The feature level, above the first one: see `level`.
 pub(crate) const LEVEL: u8 = 0x03;
-/// Says that the graph is in the tables below: see `state`.
+/// Marks the layout with the tables below: see `layout`.
 pub(crate) const LAYOUT: u8 = 0x04;
 /// How far history reaches back: see `history`.
 pub(crate) const HORIZON: u8 = 0x05;
 /// Nodes by identity.
 pub(crate) const NODE: u8 = 0x18;
-/// Versions that others have followed, by the entity's row and log index.
+/// Superseded versions, by the entity's row and log index.
 pub(crate) const HISTORY: u8 = 0x19;
-/// Where an edge is, by identity.
+/// An edge's source and label, by identity.
 pub(crate) const EDGE: u8 = 0x1a;
-/// Where a version is, by CID.
+/// A version's entity and log index, by CID.
 pub(crate) const VERSION: u8 = 0x1b;
-/// Nodes that were deleted once, by identity: a short list of what edges have to know.
+/// Nodes that were ever deleted, by identity: a small table for checking edges' endpoints.
 pub(crate) const ENDED: u8 = 0x1c;
 /// Large values of superseded versions: see `history`.
 pub(crate) const SHARED: u8 = 0x1d;
 /// Edges by source, label, identity.
 pub(crate) const OUT: u8 = 0x28;
-/// Where edges come from, by target, label, identity.
+/// The sources of edges, by target, label, identity.
 pub(crate) const IN: u8 = 0x29;
 /// Nodes by label: see `index`.
 pub(crate) const LABELLED: u8 = 0x2a;
@@ -58,15 +57,15 @@ pub(crate) const NUMERIC_ID: u8 = 0x2f;
 pub(crate) const SESSION: u8 = 0x30;
 /// Outcomes by client and request.
 pub(crate) const OUTCOME: u8 = 0x31;
-/// The clock, by the log index that raised it to there: see `transaction`.
+/// The clock, by the log index that set it: see `transaction`.
 pub(crate) const CLOCK: u8 = 0x32;
-/// What locked rows are to become.
+/// Intents, by locked row.
 pub(crate) const INTENT: u8 = 0x33;
-/// Locked rows by who holds them.
+/// Locked rows, by transaction.
 pub(crate) const HELD: u8 = 0x34;
-/// Transactions that are decided here.
+/// The records of transactions whose primary is this partition.
 pub(crate) const RECORD: u8 = 0x35;
-/// What constraints there are: see `guard`.
+/// The constraints: see `guard`.
 pub(crate) const GUARD: u8 = 0x36;
 /// The names of the users who have written: see `commit`.
 pub(crate) const USER: u8 = 0x37;
@@ -75,7 +74,7 @@ pub(crate) const SEAL: u8 = 0x38;
 /// The serial number of the next numeric id: see `numeric_id`.
 pub(crate) const NEXT_ID: u8 = 0x39;
 
-/// Bytes of a key before what identifies the row.
+/// The length of a key's group and table.
 pub(crate) const KEY_PREFIX: usize = 5;
 
 pub(crate) fn key(group: GroupId, table: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -112,7 +111,7 @@ pub(crate) fn table_of(key: &[u8]) -> Option<u8> {
     key.get(KEY_PREFIX - 1).copied()
 }
 
-/// Whether a row is one of an entity's.
+/// Whether a row belongs to an entity.
 pub(crate) fn is_of_graph(key: &[u8]) -> bool {
     matches!(table_of(key), Some(NODE..=SHARED | OUT..=NUMERIC_ID))
 }
@@ -128,7 +127,7 @@ pub fn group_prefix(group: GroupId) -> [u8; 4] {
     group.0.to_be_bytes()
 }
 
-/// What a label adds to an edge's key: its length first, so that no label is a prefix of another.
+/// A label within a key. The length comes first, so that no label is a prefix of another.
 pub(crate) fn label_part(label: &str) -> Vec<u8> {
     [&label_length(label), label.as_bytes()].concat()
 }
@@ -137,7 +136,7 @@ fn label_length(label: &str) -> [u8; 2] {
     u16::try_from(label.len()).expect("labels are bounded").to_be_bytes()
 }
 
-/// The row that says up to where a group's state has come.
+/// The row with a group's applied position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The last entry whose effects are in the state.
@@ -176,10 +175,10 @@ impl Applied {
         row
     }
 
-    /// Reads it back.
+    /// Decodes the row.
     ///
     /// # Errors
-    /// Where the row is damaged or of a later format.
+    /// If the row is damaged or of a later format.
     pub fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged("a group's applied position");
         let parse = || {
@@ -194,16 +193,15 @@ impl Applied {
     }
 }
 
-/// Up to where a group's state has come in a store or view. `None`: it has none, or its import did not
-/// finish; it needs a snapshot.
+/// A group's applied position. `None`: it has no state or an unfinished import, and needs a snapshot.
 ///
 /// # Errors
-/// Where the store fails or the row is damaged.
+/// If the store fails or the row is damaged.
 pub fn applied(view: &impl ReadView, group: GroupId) -> Result<Option<Applied>, StoreError> {
     view.get(&Applied::key(group))?.map(|row| Applied::decode(&row)).transpose()
 }
 
-/// The other end of an edge, and the lives of both.
+/// The other endpoint of an edge, and the generations of both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FarEnd {
     pub(crate) node: Cid,
@@ -237,18 +235,18 @@ impl FarEnd {
     }
 }
 
-/// What the row of an entity says before its current block.
+/// The header of an entity's row, which precedes its current block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) deleted: bool,
     pub(crate) generation: Generation,
     /// When the current version was written.
     pub(crate) index: Index,
-    pub(crate) number: Option<Timestamp>,
+    pub(crate) timestamp: Option<Timestamp>,
     pub(crate) stamp: Option<Stamp>,
     /// The current version; `None`: there is only the first, whose CID is the identity.
     pub(crate) version: Option<Cid>,
-    /// Where an edge leads; `None`: it is a node.
+    /// An edge's target. `None` for a node.
     pub(crate) target: Option<FarEnd>,
     /// The key in the first block of a node that has later ones, or of a truncated edge.
     pub(crate) key: Option<String>,
@@ -260,7 +258,7 @@ pub(crate) struct Head {
     pub(crate) created: Option<Timestamp>,
 }
 
-/// A head with everything, up to the text of its key.
+/// The size of a head with all fields, without the text of its key.
 pub(crate) const HEAD_BYTES_MAX: usize = 2 * (1 + VARINT_BYTES_MAX) + 17 + Stamp::BYTES_MAX + 48 + 40 + 4;
 const VARINT_BYTES_MAX: usize = 10;
 
@@ -268,7 +266,7 @@ const DELETED: u8 = 1;
 const HAS_TARGET: u8 = 2;
 const IS_CHANGED: u8 = 4;
 const HAS_KEY: u8 = 8;
-const IS_NUMBERED: u8 = 16;
+const IS_TIMESTAMPED: u8 = 16;
 const IS_TRUNCATED: u8 = 32;
 pub(crate) const IS_STAMPED: u8 = 128;
 /// The tags of the optional fields before a row's flags. No row has them as flags, because a truncated entity is always changed.
@@ -305,30 +303,30 @@ impl From<When> for Creation {
     }
 }
 
-/// When a version was written: a log index, and the number of its transaction where that is not the clock there.
+/// When a version was written: a log index, and its commit timestamp unless that follows from the clock table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct When {
     pub(crate) index: Index,
-    pub(crate) number: Option<Timestamp>,
+    pub(crate) timestamp: Option<Timestamp>,
     /// From feature level 10. No digest covers it, so that a backup can leave it out.
     pub(crate) stamp: Option<Stamp>,
 }
 
 impl When {
     pub(crate) fn at(index: Index) -> Self {
-        Self { index, number: None, stamp: None }
+        Self { index, timestamp: None, stamp: None }
     }
 }
 
 impl Head {
-    /// Of an entity that has only its first version.
+    /// The head of an entity that has only its first version.
     pub(crate) fn first(Creation { when, id }: Creation, target: Option<FarEnd>) -> Self {
-        let (When { index, number, stamp }, generation) = (when, Generation::FIRST);
+        let (When { index, timestamp, stamp }, generation) = (when, Generation::FIRST);
         Self {
             deleted: false,
             generation,
             index,
-            number,
+            timestamp,
             stamp,
             version: None,
             target,
@@ -340,18 +338,18 @@ impl Head {
     }
 
     pub(crate) fn when(&self) -> When {
-        When { index: self.index, number: self.number, stamp: self.stamp }
+        When { index: self.index, timestamp: self.timestamp, stamp: self.stamp }
     }
 
     pub(crate) fn set_when(&mut self, when: When) {
-        When { index: self.index, number: self.number, stamp: self.stamp } = when;
+        When { index: self.index, timestamp: self.timestamp, stamp: self.stamp } = when;
     }
 
     pub(crate) fn kind(&self) -> Kind {
         if self.target.is_some() { Kind::Edge } else { Kind::Node }
     }
 
-    /// The life that goes on.
+    /// The current generation, unless the entity is deleted.
     pub(crate) fn living(&self) -> Option<Generation> {
         (!self.deleted).then_some(self.generation)
     }
@@ -366,13 +364,13 @@ impl Head {
                 | flag(self.target.is_some(), HAS_TARGET)
                 | flag(self.version.is_some(), IS_CHANGED)
                 | flag(self.key.is_some(), HAS_KEY)
-                | flag(self.number.is_some(), IS_NUMBERED)
+                | flag(self.timestamp.is_some(), IS_TIMESTAMPED)
                 | flag(self.stamp.is_some(), IS_STAMPED)
                 | flag(self.is_truncated, IS_TRUNCATED),
         );
         out.put_u64_le(self.index.0);
-        if let Some(number) = self.number {
-            out.put_u64_le(number.0);
+        if let Some(timestamp) = self.timestamp {
+            out.put_u64_le(timestamp.0);
         }
         if let Some(stamp) = self.stamp {
             stamp.put(&mut out);
@@ -429,36 +427,36 @@ impl Head {
         let parse = || {
             let (&flags, rest) = row.split_first()?;
             if flags
-                & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_NUMBERED | IS_TRUNCATED | IS_STAMPED)
+                & !(DELETED | HAS_TARGET | IS_CHANGED | HAS_KEY | IS_TIMESTAMPED | IS_TRUNCATED | IS_STAMPED)
                 != 0
             {
                 return None;
             }
             let (index, mut rest) = rest.split_first_chunk()?;
             let mut head = Self::first(When::at(Index(u64::from_le_bytes(*index))).into(), None);
-            if flags & IS_NUMBERED != 0 {
-                let (number, behind) = rest.split_first_chunk()?;
-                (head.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
+            if flags & IS_TIMESTAMPED != 0 {
+                let (timestamp, tail) = rest.split_first_chunk()?;
+                (head.timestamp, rest) = (Some(Timestamp(u64::from_le_bytes(*timestamp))), tail);
             }
             if flags & IS_STAMPED != 0 {
-                let (stamp, behind) = Stamp::split(rest)?;
-                (head.stamp, rest) = (Some(stamp), behind);
+                let (stamp, tail) = Stamp::split(rest)?;
+                (head.stamp, rest) = (Some(stamp), tail);
             }
             (head.deleted, head.is_truncated) = (flags & DELETED != 0, flags & IS_TRUNCATED != 0);
             if flags & HAS_TARGET != 0 {
-                let (target, behind) = FarEnd::split(rest)?;
-                (head.target, rest) = (Some(target), behind);
+                let (target, tail) = FarEnd::split(rest)?;
+                (head.target, rest) = (Some(target), tail);
             }
             if flags & IS_CHANGED != 0 {
-                let (generation, behind) = rest.split_first_chunk()?;
-                let (version, behind) = behind.split_first_chunk()?;
+                let (generation, tail) = rest.split_first_chunk()?;
+                let (version, tail) = tail.split_first_chunk()?;
                 head.generation = Generation(u64::from_le_bytes(*generation));
-                (head.version, rest) = (Some(Cid::from_digest(*version)), behind);
+                (head.version, rest) = (Some(Cid::from_digest(*version)), tail);
             }
             if flags & HAS_KEY != 0 {
-                let (length, behind) = rest.split_first_chunk()?;
-                let (key, behind) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-                (head.key, rest) = (Some(std::str::from_utf8(key).ok()?.to_owned()), behind);
+                let (length, tail) = rest.split_first_chunk()?;
+                let (key, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+                (head.key, rest) = (Some(std::str::from_utf8(key).ok()?.to_owned()), tail);
             }
             Some((head, rest))
         };
@@ -478,7 +476,7 @@ pub(crate) fn in_key(group: GroupId, target: Cid, label: &str, edge: Cid) -> Vec
     key(group, IN, &[target.digest(), &label_length(label), label.as_bytes(), edge.digest()])
 }
 
-/// The near node, the label and the edge of a key by node, label and edge.
+/// Splits an adjacency key into its node, label and edge.
 pub(crate) fn parse_edge_key(key: &[u8]) -> Result<(Cid, &str, Cid), StoreError> {
     let parse = || {
         let (near, rest) = key.get(KEY_PREFIX..)?.split_first_chunk()?;
@@ -496,7 +494,7 @@ pub(crate) fn parse_node_key(key: &[u8]) -> Result<Cid, StoreError> {
     digest.map(Cid::from_digest).ok_or(StoreError::Damaged("an entity's key"))
 }
 
-/// A row [`IN`]: the edge's source, and whether the edge is deleted.
+/// A row of [`IN`]: the edge's source, and whether the edge is deleted.
 pub(crate) fn in_row(source: &FarEnd, deleted: bool) -> [u8; 49] {
     let mut row = [0; 49];
     let mut out = &mut row[..];
@@ -512,7 +510,7 @@ pub(crate) fn parse_in_row(row: &[u8]) -> Result<(FarEnd, bool), StoreError> {
     }
 }
 
-/// Where an edge is: a row [`EDGE`].
+/// The key of an edge in [`EDGE`].
 pub(crate) fn edge_key(group: GroupId, edge: Cid) -> Vec<u8> {
     key(group, EDGE, &[edge.digest()])
 }
@@ -521,7 +519,7 @@ pub(crate) fn edge_row<'r>(source: &'r Cid, label: &'r str) -> [&'r [u8]; 2] {
     [source.digest(), label.as_bytes()]
 }
 
-/// The key of an edge's row in [`OUT`], by what its row in [`EDGE`] says.
+/// The key of an edge in [`OUT`], from its row in [`EDGE`].
 pub(crate) fn out_key_of(group: GroupId, edge: Cid, row: &[u8]) -> Result<Vec<u8>, StoreError> {
     let parse = || {
         let (source, label) = row.split_first_chunk()?;
@@ -531,7 +529,7 @@ pub(crate) fn out_key_of(group: GroupId, edge: Cid, row: &[u8]) -> Result<Vec<u8
     parse().ok_or(StoreError::Damaged("where an edge is"))
 }
 
-/// The key of a version that others have followed. `entity` is the key of the entity's row.
+/// The key of a superseded version. `entity` is the key of the entity's row.
 pub(crate) fn history_key(entity: &[u8], index: Index) -> Vec<u8> {
     [&entity[..KEY_PREFIX - 1], &[HISTORY], &entity[KEY_PREFIX - 1..], &index.0.to_be_bytes()].concat()
 }
@@ -586,12 +584,12 @@ impl Origin {
             bytes.split_first().filter(|(flags, _)| *flags & !(HAS_TARGET | HAS_KEY | HAS_CREATED) == 0)?;
         let mut origin = Self { target: None, key: None, created: None };
         if flags & HAS_TARGET != 0 {
-            let (target, behind) = FarEnd::split(rest)?;
-            (origin.target, rest) = (Some(target), behind);
+            let (target, tail) = FarEnd::split(rest)?;
+            (origin.target, rest) = (Some(target), tail);
         }
         if flags & HAS_CREATED != 0 {
-            let (created, behind) = split_varint(rest)?;
-            (origin.created, rest) = (Some(Timestamp(created)), behind);
+            let (created, tail) = split_varint(rest)?;
+            (origin.created, rest) = (Some(Timestamp(created)), tail);
         }
         if flags & HAS_KEY != 0 {
             origin.key = Some(std::str::from_utf8(std::mem::take(&mut rest)).ok()?.to_owned());
@@ -600,8 +598,8 @@ impl Origin {
     }
 }
 
-/// A version as snapshots have it, and as history has one without shared values. The log index is in its key. The entity's id
-/// and origin come with its oldest version.
+/// Encodes a version for a snapshot, or for a history row without shared values. The log index is in the key. The entity's id and origin
+/// come with its oldest version.
 pub(crate) fn put_item(
     out: &mut Vec<u8>,
     when: When,
@@ -609,15 +607,15 @@ pub(crate) fn put_item(
     origin: Option<&Origin>,
     block: &[u8],
 ) {
-    let When { number, stamp, .. } = when;
+    let When { timestamp, stamp, .. } = when;
     out.push(
-        number.map_or(0, |_| HAS_TIMESTAMP)
+        timestamp.map_or(0, |_| HAS_TIMESTAMP)
             | stamp.map_or(0, |_| HAS_STAMP)
             | id.map_or(0, |_| HAS_ID)
             | origin.map_or(0, |_| HAS_ORIGIN),
     );
-    if let Some(number) = number {
-        out.extend_from_slice(&number.0.to_le_bytes());
+    if let Some(timestamp) = timestamp {
+        out.extend_from_slice(&timestamp.0.to_le_bytes());
     }
     if let Some(stamp) = stamp {
         stamp.put(out);
@@ -639,12 +637,12 @@ pub(crate) fn split_version_prefix(index: Index, row: &[u8]) -> Result<(u8, When
         let ((&flags, mut rest), mut when) =
             (row.split_first().filter(|(flags, _)| *flags & !known == 0)?, When::at(index));
         if flags & HAS_TIMESTAMP != 0 {
-            let (number, behind) = rest.split_first_chunk()?;
-            (when.number, rest) = (Some(Timestamp(u64::from_le_bytes(*number))), behind);
+            let (timestamp, tail) = rest.split_first_chunk()?;
+            (when.timestamp, rest) = (Some(Timestamp(u64::from_le_bytes(*timestamp))), tail);
         }
         if flags & HAS_STAMP != 0 {
-            let (stamp, behind) = Stamp::split(rest).filter(|_| when.number.is_some())?;
-            (when.stamp, rest) = (Some(stamp), behind);
+            let (stamp, tail) = Stamp::split(rest).filter(|_| when.timestamp.is_some())?;
+            (when.stamp, rest) = (Some(stamp), tail);
         }
         Some((flags, when, rest))
     };
@@ -671,7 +669,7 @@ pub(crate) fn level_of_item(key: &[u8], value: &[u8]) -> Option<FeatureLevel> {
     is_of_level_11.then_some(FeatureLevel::ASSIGNED_IDS).or_else(level_10)
 }
 
-/// Splits off bytes that begin with their length.
+/// Splits off length-prefixed bytes.
 pub(crate) fn split_counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
@@ -689,7 +687,7 @@ pub(crate) struct VersionItem<'i> {
 
 impl<'i> VersionItem<'i> {
     pub(crate) fn parse(value: &'i [u8]) -> Result<Self, StoreError> {
-        let (flags, When { number: timestamp, stamp, .. }, rest) = split_version_prefix(Index::ZERO, value)?;
+        let (flags, When { timestamp, stamp, .. }, rest) = split_version_prefix(Index::ZERO, value)?;
         let (id, rest) = match flags & HAS_ID {
             0 => Some((None, rest)),
             _ => split_varint(rest).and_then(|(id, rest)| Some((Some(i64::try_from(id).ok()?), rest))),
@@ -712,7 +710,7 @@ impl<'i> VersionItem<'i> {
     }
 
     pub(crate) fn when(&self, index: Index) -> When {
-        When { index, number: self.timestamp, stamp: self.stamp }
+        When { index, timestamp: self.timestamp, stamp: self.stamp }
     }
 }
 
@@ -734,7 +732,7 @@ pub(crate) fn ended_key(group: GroupId, node: Cid) -> Vec<u8> {
     key(group, ENDED, &[node.digest()])
 }
 
-/// The life in which a node is, or 0 between two.
+/// A node's current generation, or 0 while it is deleted.
 pub(crate) fn ended_row(living: Option<Generation>) -> Bytes {
     Bytes::copy_from_slice(&living.unwrap_or(Generation::NONE).0.to_le_bytes())
 }

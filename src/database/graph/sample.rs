@@ -1,6 +1,6 @@
-//! How many nodes have a label, and edges a type, about: what a planner needs, for the price of a few rows.
+//! Estimates the number of nodes with a label, or edges with a type, by sampling a few rows for the planner.
 //!
-//! Rows lie in the order of hashes, so the first ones are a fair sample, and the hash at which it ends tells of how much.
+//! Rows are sorted by hash, so the first ones are a uniform sample, and the hash at which it ends gives the sampled fraction.
 
 use std::ops::ControlFlow;
 

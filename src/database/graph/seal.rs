@@ -80,7 +80,7 @@ impl Applying<'_> {
     }
 
     /// Applies a transaction's entry to a sealed partition.
-    pub(crate) fn wind_down(&mut self, entry: Entry) -> Result<Outcome, StoreError> {
+    pub(crate) fn apply_sealed(&mut self, entry: Entry) -> Result<Outcome, StoreError> {
         match entry {
             Entry::Commit { attempt, .. } => txn::apply(self, self.group.local(), Entry::Abort(attempt)),
             Entry::Advance(_) | Entry::Abort(_) | Entry::Finish { .. } | Entry::Forget(_) => {

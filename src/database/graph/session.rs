@@ -1,17 +1,13 @@
-//! Exactly-once execution: what a partition remembers of each client's requests.
+//! Client sessions, which deduplicate requests for exactly-once execution (Raft thesis, section 6.3).
 //!
-//! A client numbers its requests; ids may arrive out of order and with gaps, because one client spreads
-//! over many partitions. Per client the partition keeps the outcomes of the largest
-//! [`SESSION_OUTCOMES_MAX`] ids in a [`RequestWindow`].
+//! A client numbers its requests. Ids may arrive out of order and with gaps, because one client uses many partitions. For each client the
+//! partition keeps the outcomes of the largest [`SESSION_OUTCOMES_MAX`] ids in a [`RequestWindow`].
 //!
-//! Sessions end by log position, never by a clock: after [`IDLE_ENTRIES`] entries without a request the
-//! outcomes go, and a stub stays that refuses every id up to the largest one seen. The work is done in
-//! bounded steps by the entries that come later, so every replica does the same at the same entry. Only where
-//! half of [`CLIENTS_MAX`] clients are known do stubs go as well, after [`FORGOTTEN_ENTRIES`] entries: new clients always
-//! find a place in the end.
+//! Sessions expire by log index, never by a clock. After [`IDLE_ENTRIES`] entries without a request the outcomes are dropped, and a stub
+//! remains that refuses every id up to the largest one seen. Later entries do this work in bounded steps, so it is deterministic. Above
+//! half of [`CLIENTS_MAX`] sessions, stubs are dropped too, after [`FORGOTTEN_ENTRIES`] entries, so new clients eventually find room.
 //!
-//! The rows are the truth; recently used sessions are cached in memory. A session that changed is written
-//! once per batch, by [`Sessions::save`].
+//! The rows are authoritative, and recently used sessions are cached. [`Sessions::save`] writes a changed session once per batch.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -34,20 +30,18 @@ use crate::{
 
 /// Log entries of the partition without a request after which a client's outcomes are forgotten.
 pub const IDLE_ENTRIES: u64 = 1 << 20;
-/// Log entries after which a client that did not come back may be forgotten altogether, where there are many: a request of its
-/// that is repeated even later is taken for a new one.
+/// Log entries after which an idle client's stub may be dropped, if there are many sessions. A later retry counts as a new request.
 pub const FORGOTTEN_ENTRIES: u64 = 16 * IDLE_ENTRIES;
 pub use kotoba_base::limits::CLIENTS_MAX;
 
-/// A sweep comes every so many entries, looks at so many sessions …
+/// The interval between sweeps in entries, and the sessions that each examines.
 const SWEEP_SESSIONS: u64 = 32;
-/// … and forgets at most so many outcomes.
+/// The most outcomes that one sweep drops.
 const SWEEP_OUTCOMES: usize = 256;
-/// Ids that the sessions in memory may hold together between two batches.
+/// The most request ids that the cache keeps between two batches.
 const CACHED_IDS_MAX: usize = 64 << 10;
 
-/// Sixteen bytes of BLAKE3 of the client's id: keys of one length, whatever a client calls itself.
-/// Read as big-endian, so that they sort like their rows.
+/// Sixteen bytes of BLAKE3 of the client's id, so keys have a fixed length. They are big-endian, and so sort like their rows.
 type ClientKey = u128;
 
 fn client_key(client_id: &str) -> ClientKey {
@@ -56,12 +50,12 @@ fn client_key(client_id: &str) -> ClientKey {
     )
 }
 
-/// Figures of all sessions of a group, in one row.
+/// The row with a group's session counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     sessions: u64,
     swept_at: u64,
-    /// The sweep goes on behind this client.
+    /// The sweep resumes after this client.
     cursor: ClientKey,
 }
 
@@ -108,7 +102,7 @@ pub(super) struct SessionRow {
 }
 
 impl SessionRow {
-    /// Shows it in parts.
+    /// Passes the encoded parts to `take`.
     pub(super) fn encode<T>(&self, take: impl FnOnce(&[&[u8]]) -> T) -> T {
         let (open_from, last_used) = (self.open_from.to_le_bytes(), self.last_used.0.to_le_bytes());
         take(&[&open_from, &last_used, &self.outcomes.to_le_bytes(), self.client_id.as_bytes()])
@@ -142,11 +136,11 @@ pub(super) fn row_without(row: &[u8], lost: u32) -> Result<Bytes, StoreError> {
 struct Session {
     client: ClientKey,
     row: SessionRow,
-    /// What each outcome's row adds to the digest.
+    /// Each outcome row's contribution to the digest.
     window: RequestWindow<u128>,
-    /// What its row adds to the digest; `None` where there is no row yet.
+    /// The session row's contribution to the digest. `None` if there is no row yet.
     saved: Option<u128>,
-    /// Whether the row is to be written.
+    /// Whether the row is dirty.
     changed: bool,
 }
 
@@ -156,7 +150,7 @@ pub(crate) struct Request<'r> {
     client_id: &'r str,
     request_id: RequestId,
     acked_below: RequestId,
-    print: Fingerprint,
+    fingerprint: Fingerprint,
 }
 
 impl<'r> Request<'r> {
@@ -164,22 +158,22 @@ impl<'r> Request<'r> {
         client_id: &'r str,
         request_id: RequestId,
         acked_below: RequestId,
-        print: Fingerprint,
+        fingerprint: Fingerprint,
     ) -> Self {
-        Self { client: client_key(client_id), client_id, request_id, acked_below, print }
+        Self { client: client_key(client_id), client_id, request_id, acked_below, fingerprint }
     }
 }
 
-/// What the session says to a request.
+/// The result of deduplicating a request.
 pub(crate) enum Admission {
     /// Execute it, then [`Sessions::remember`] the outcome.
     New,
-    /// Do not execute it: this was remembered, or is why nothing is.
+    /// Do not execute it: return the stored outcome, or this error.
     Answer(Result<Bytes, GraphError>),
 }
 
 /// What the sweep sees of a session.
-struct Glance {
+struct SessionSummary {
     last_used: Index,
     /// Its outcomes are forgotten.
     is_stub: bool,
@@ -191,9 +185,9 @@ pub(crate) struct Sessions {
     group: GroupId,
     counters: Counters,
     cache: BTreeMap<ClientKey, Session>,
-    /// Sessions and ids in the cache, or more: those that went are still counted.
+    /// An upper bound on the cached sessions and ids: removals are not subtracted.
     cached: usize,
-    /// Sessions in the cache whose rows are to be written.
+    /// The dirty sessions in the cache.
     changed: Vec<ClientKey>,
     /// The client of the last request.
     last: (String, ClientKey),
@@ -219,28 +213,28 @@ impl Sessions {
         })
     }
 
-    /// Like [`Request::new`], without hashing the name of one client again and again.
+    /// Like [`Request::new`], but caches the hash of the last client's id.
     pub(crate) fn request<'r>(
         &mut self,
         client_id: &'r str,
         request_id: RequestId,
         acked_below: RequestId,
-        print: Fingerprint,
+        fingerprint: Fingerprint,
     ) -> Request<'r> {
         if self.last.0 != client_id {
             client_id.clone_into(&mut self.last.0);
             self.last.1 = client_key(client_id);
         }
-        Request { client: self.last.1, client_id, request_id, acked_below, print }
+        Request { client: self.last.1, client_id, request_id, acked_below, fingerprint }
     }
 
-    /// Between two batches: keeps the memory bounded. The rows hold everything.
+    /// Bounds the cache between two batches, when no session is dirty.
     pub(crate) fn trim(&mut self) {
         if self.cached <= CACHED_IDS_MAX {
             return;
         }
         self.cached = self.cache.values().map(|session| 1 + session.window.outcomes().len()).sum();
-        // Most of it, or it would soon be counted again.
+        // The lower threshold keeps recounts rare.
         if self.cached > CACHED_IDS_MAX / 2 {
             self.cache.clear();
             self.cached = 0;
@@ -267,7 +261,7 @@ impl Sessions {
         let id = request.request_id.0;
         let found = session.window.lookup(id);
         let (is_new, remembered) = (found == Lookup::New, matches!(found, Lookup::Duplicate(_)));
-        // Also where no outcome follows, as at a locked row: what was begun or forgotten here must reach the session's row.
+        // The session is dirty even if no outcome follows, as at a locked row: its creation or its dropped outcomes must be saved.
         session.row.last_used = index;
         self.note_change(client);
         if is_new {
@@ -275,12 +269,12 @@ impl Sessions {
         }
         if remembered {
             let row = overlay.get(&outcome_key(group, client, id))?;
-            return recall(row, &request.print).map(Admission::Answer);
+            return recall(row, &request.fingerprint).map(Admission::Answer);
         }
         Ok(Admission::Answer(Err(GraphError::SessionExpired)))
     }
 
-    /// Remembers the outcome of a request that was just executed, as `encode` writes it.
+    /// Stores the outcome of a request that was just executed, as `encode` writes it.
     pub(crate) fn remember(
         &mut self,
         overlay: &mut Overlay<'_>,
@@ -357,7 +351,7 @@ impl Sessions {
         }
     }
 
-    /// Ends sessions that have been idle for long, a bounded number at a time.
+    /// Expires idle sessions, a bounded number at a time.
     pub(crate) fn sweep(&mut self, overlay: &mut Overlay<'_>, index: Index) -> Result<(), StoreError> {
         if index.0 < self.counters.swept_at.saturating_add(SWEEP_SESSIONS) {
             return Ok(());
@@ -369,7 +363,7 @@ impl Sessions {
             // The scan would find no idle session.
             return self.store_counters(overlay);
         }
-        let sessions = self.behind_cursor(overlay)?;
+        let sessions = self.next_sweep_batch(overlay)?;
         if sees_all {
             self.oldest_use = sessions
                 .iter()
@@ -380,14 +374,14 @@ impl Sessions {
         let ended = (sessions.len() as u64) < SWEEP_SESSIONS;
         let crowded = self.counters.sessions > CLIENTS_MAX / 2;
         let mut budget = SWEEP_OUTCOMES;
-        for (client, Glance { last_used, is_stub }) in sessions {
+        for (client, SessionSummary { last_used, is_stub }) in sessions {
             let idle_for = |entries| last_used.0.saturating_add(entries) <= index.0;
             if is_stub && crowded && idle_for(FORGOTTEN_ENTRIES) {
                 self.forget(overlay, client)?;
             } else if !is_stub && idle_for(IDLE_ENTRIES) {
                 budget = self.expire(overlay, client, budget)?;
                 if budget == 0 {
-                    // The same client is looked at again: the cursor stays before it.
+                    // The cursor stays, so the next sweep continues with this client.
                     return self.store_counters(overlay);
                 }
             }
@@ -400,16 +394,16 @@ impl Sessions {
     }
 
     /// The next sessions of the sweep.
-    fn behind_cursor(&mut self, overlay: &mut Overlay<'_>) -> Result<Vec<(ClientKey, Glance)>, StoreError> {
+    fn next_sweep_batch(&mut self, overlay: &mut Overlay<'_>) -> Result<Vec<(ClientKey, SessionSummary)>, StoreError> {
         let cursor = self.counters.cursor;
         if self.cache.len() as u64 == self.counters.sessions {
-            // All are in memory: few clients are the usual case, and a scan is dear.
-            let behind = self.cache.range((Bound::Excluded(cursor), Bound::Unbounded));
-            let glance = |session: &Session| Glance {
+            // Usually there are few clients and all are cached, which saves a scan.
+            let remaining = self.cache.range((Bound::Excluded(cursor), Bound::Unbounded));
+            let summarize = |session: &Session| SessionSummary {
                 last_used: session.row.last_used,
                 is_stub: session.window.outcomes().is_empty(),
             };
-            let sessions = behind.map(|(&client, session)| (client, glance(session)));
+            let sessions = remaining.map(|(&client, session)| (client, summarize(session)));
             return Ok(sessions.take(SWEEP_SESSIONS as usize).collect());
         }
         self.save(overlay);
@@ -419,12 +413,12 @@ impl Sessions {
         let session = |(key, row): (Vec<u8>, Bytes)| {
             let row = SessionRow::decode(&row)?;
             let client = key[KEY_PREFIX..].try_into().map_err(|_| StoreError::Damaged("a session's key"))?;
-            Ok((u128::from_be_bytes(client), Glance { last_used: row.last_used, is_stub: row.outcomes == 0 }))
+            Ok((u128::from_be_bytes(client), SessionSummary { last_used: row.last_used, is_stub: row.outcomes == 0 }))
         };
         rows.into_iter().map(session).collect()
     }
 
-    /// Forgets up to `budget` outcomes of a session; returns what is left of the budget.
+    /// Drops up to `budget` outcomes of a session, and returns the remaining budget.
     fn expire(
         &mut self,
         overlay: &mut Overlay<'_>,
@@ -444,7 +438,7 @@ impl Sessions {
         Ok(budget)
     }
 
-    /// Forgets a stub: its client would be a new one.
+    /// Drops a stub, after which its client counts as new.
     fn forget(&mut self, overlay: &mut Overlay<'_>, client: ClientKey) -> Result<(), StoreError> {
         if !self.open(overlay, client)? {
             return Err(StoreError::Damaged("a session"));
@@ -456,7 +450,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Brings a session into memory; false where there is none.
+    /// Loads a session into the cache. Returns false if there is none.
     fn open(&mut self, overlay: &mut Overlay<'_>, client: ClientKey) -> Result<bool, StoreError> {
         if self.cache.contains_key(&client) {
             return Ok(true);
@@ -469,7 +463,7 @@ impl Sessions {
         let saved = Some(row_sum(&row_key, &row));
         let row = SessionRow::decode(&row)?;
         let range = KeyRange::prefix(&key(self.group, OUTCOME, &[&client.to_be_bytes()]));
-        // One more than there may be, so that a disagreement shows.
+        // Reads one extra row to detect a wrong count.
         let outcomes = overlay.scan(&range, row.outcomes as usize + 1)?;
         if outcomes.len() != row.outcomes as usize {
             return Err(StoreError::Damaged("a session's outcomes"));
@@ -517,7 +511,7 @@ impl Session {
     fn insert(&mut self, group: GroupId, overlay: &mut Overlay<'_>, request: &Request<'_>, outcome: &[u8]) {
         let id = request.request_id.0;
         let key = outcome_key(group, self.client, id);
-        let sum = overlay.put(&key, &[&request.print, outcome], Before::Absent);
+        let sum = overlay.put(&key, &[&request.fingerprint, outcome], Before::Absent);
         self.window.insert(id, sum);
     }
 
@@ -550,10 +544,10 @@ fn outcome_key(group: GroupId, client: ClientKey, id: u64) -> [u8; KEY_PREFIX + 
     rows::fixed_key(group, OUTCOME, &[&client.to_be_bytes(), &id.to_be_bytes()])
 }
 
-fn recall(row: Option<Bytes>, print: &Fingerprint) -> Result<Result<Bytes, GraphError>, StoreError> {
+fn recall(row: Option<Bytes>, fingerprint: &Fingerprint) -> Result<Result<Bytes, GraphError>, StoreError> {
     let row = row.ok_or(StoreError::Damaged("an outcome"))?;
     let (first, outcome) = row.split_first_chunk().ok_or(StoreError::Damaged("an outcome"))?;
-    if first != print && !mutant!(ReusedRequestIdUnchecked) {
+    if first != fingerprint && !mutant!(ReusedRequestIdUnchecked) {
         return Ok(Err(GraphError::RequestReused));
     }
     Ok(Ok(row.slice_ref(outcome)))

@@ -1,4 +1,4 @@
-//! What single operations bring and tell from feature level 4 on, beside what they always did.
+//! The additional arguments and results of single operations, from feature level 4.
 
 use bytes::Bytes;
 use kotoba_base::limits::LABEL_BYTES_MAX;
@@ -19,21 +19,21 @@ use crate::{
     transaction::Intent,
 };
 
-/// Labels and types of one operation, at most.
+/// The most labels and types in one operation.
 const MARKS_MAX: usize = 1024;
-/// Before a remembered outcome that has a [`Report`].
+/// The tag of a stored outcome that has a [`Report`].
 const REPORTED: u8 = 0x21;
 
-/// What stands before an operation in the log.
+/// The prefix of an operation in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
     /// The clock rises to it first.
     pub after: Timestamp,
-    /// Those of a new entity. An update adds the labels.
+    /// The marks of a new entity. An update adds the labels.
     pub marks: Marks,
     /// An update that changes nothing writes no version.
     pub if_different: bool,
-    /// It was found to break a constraint: that is its outcome, unless it has one.
+    /// A check found a constraint violation, which becomes the outcome unless there is one already.
     pub breaks_constraint: bool,
 }
 
@@ -44,10 +44,10 @@ impl Extras {
         self.marks.is_empty() && !self.if_different && !self.breaks_constraint
     }
 
-    /// Whether they can be those of this operation.
+    /// Checks that they are valid for this operation.
     ///
     /// # Errors
-    /// Names what does not belong to it.
+    /// Names the invalid detail.
     pub fn check(&self, operation: &GraphOperation) -> Result<(), OperationError> {
         let Marks { labels, edge_key, .. } = &self.marks;
         let is_node =
@@ -61,7 +61,7 @@ impl Extras {
         check_marks(&self.marks)
     }
 
-    /// The entry of an operation with them.
+    /// Prefixes an operation's entry with them.
     #[must_use]
     pub fn before(&self, command: &[u8]) -> Bytes {
         command::prefixed(KIND_EXTRAS, self, command)
@@ -84,13 +84,13 @@ impl Extras {
         (!self.marks.is_empty()).then(marked).flatten().unwrap_or_else(|| block.clone())
     }
 
-    /// What the client has said is a part of the request; what a node adds to a repeat is not.
+    /// The fingerprint covers the client's arguments, but not what a node adds to a retry.
     pub(super) fn fingerprint(&self, operation: Fingerprint) -> Fingerprint {
         if self.marks.is_empty() && !self.if_different {
             return operation;
         }
-        let said = command::prefixed(KIND_EXTRAS, &(&self.marks, self.if_different), &operation);
-        *blake3::hash(&said).as_bytes().first_chunk().expect("a hash has 32 bytes")
+        let arguments = command::prefixed(KIND_EXTRAS, &(&self.marks, self.if_different), &operation);
+        *blake3::hash(&arguments).as_bytes().first_chunk().expect("a hash has 32 bytes")
     }
 }
 
@@ -110,19 +110,19 @@ pub fn check_marks(Marks { labels, types, edge_key }: &Marks) -> Result<(), Oper
     }
 }
 
-/// What is told beside an operation's outcome.
+/// The details that accompany an operation's outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What it did. Not known of a repeat below feature level 4.
+    /// The effect. Unknown for a retry below feature level 4.
     pub change: Option<Change>,
-    /// The number at which it did.
+    /// The timestamp of the effect.
     pub number: Timestamp,
     /// With [`GraphError::Guarded`](super::GraphError::Guarded): a [`Deferred`](super::guard::Deferred).
     pub deferred: Bytes,
 }
 
 impl Report {
-    /// How it is remembered with its outcome.
+    /// Encodes it with its outcome, for the session.
     pub(super) fn encode(&self, outcome: &Outcome, out: &mut Vec<u8>) {
         let mut room = [0; 16];
         let report = postcard::to_slice(&(REPORTED, self.change, self.number), &mut room);
@@ -130,29 +130,29 @@ impl Report {
         encode_outcome(outcome, out);
     }
 
-    /// Reads an outcome that was remembered at any level.
+    /// Decodes an outcome that was stored at any level.
     pub(super) fn decode(bytes: &[u8]) -> Option<(Outcome, Self)> {
-        let ((change, number), outcome) = match bytes.strip_prefix(&[REPORTED]) {
+        let ((change, timestamp), outcome) = match bytes.strip_prefix(&[REPORTED]) {
             Some(reported) => postcard::take_from_bytes(reported).ok()?,
             None => (Default::default(), bytes),
         };
-        Some((decode_outcome(outcome)?, Self { change, number, ..Self::default() }))
+        Some((decode_outcome(outcome)?, Self { change, number: timestamp, ..Self::default() }))
     }
 }
 
-/// A transaction has locked the node to delete it: ask again.
+/// A transaction has locked the node to delete it: retry later.
 pub const UNDECIDED: Generation = Generation(u64::MAX);
 
-/// What the writer of an edge has to know of its target. Before the edge has a number: the life that goes on, if any.
-/// Afterwards: the first life that had not ended at that number.
+/// The generation of an edge's target. For timestamp zero, before the edge is written, that is the live generation, if any. Otherwise it is
+/// the first generation that had not ended at the edge's timestamp.
 ///
 /// # Errors
-/// Where the store fails or holds a damaged row.
+/// If the store fails or holds a damaged row.
 pub fn target_life(
     view: &dyn ReadView,
     group: GroupId,
     node: Cid,
-    number: Timestamp,
+    timestamp: Timestamp,
 ) -> Result<Generation, StoreError> {
     if let Some(intent) = view.get(&rows::key(group, INTENT, &[&[NODE], node.digest()]))?
         && matches!(Block::decode(&Intent::parse(&intent)?.block), Ok(Block::Version(next)) if next.deleted)
@@ -160,10 +160,10 @@ pub fn target_life(
         return Ok(UNDECIDED);
     }
     let now = living_generation(&view, group, node)?.unwrap_or(Generation::NONE);
-    if number == Timestamp::ZERO || now == Generation::FIRST {
+    if timestamp == Timestamp::ZERO || now == Generation::FIRST {
         return Ok(now);
     }
-    let then = MvccReader::new(view, group, Timestamp(number.0.saturating_add(1)))?.entity(node)?;
+    let then = MvccReader::new(view, group, Timestamp(timestamp.0.saturating_add(1)))?.entity(node)?;
     Ok(then.map_or(
         Generation::FIRST,
         |then| if then.deleted { then.generation.next() } else { then.generation },

@@ -1,13 +1,12 @@
-//! A group's whole state as a stream of bytes.
+//! The Raft snapshot format: a group's whole state as a byte stream.
 //!
-//! The stream is a header, frames of items in key order, and a trailer; every frame carries its CRC-32, the
-//! trailer the number of items and the digest over all of them. `docs/internals/graph-format.md` draws it. Of a graph it holds
-//! the contents, or at the first feature level the rows of release 0.1; of any other group, as the meta group, its rows.
+//! The stream is a header, frames of items in key order, and a trailer. Every frame has a CRC-32, and the trailer has the item count and
+//! the digest: see `docs/internals/graph-format.md`. The items of a graph are its contents, or at the first feature level the rows of
+//! release 0.1. Those of any other group, such as the meta group, are its rows.
 //!
-//! An import replaces the group's state. It reads the stream twice: once to check it, so that a damaged
-//! stream changes nothing, and once to write it. Between its first and last commit the group has a marker
-//! and no applied position; a crash leaves it like that, [`crate::applied`] then says `None`, and the
-//! import is done again.
+//! An import replaces the group's state. It validates the stream in a first pass, so that a damaged one changes nothing, and writes it in a
+//! second. Between its first and last commit the group has a marker and no applied position. After a crash [`crate::applied`] therefore
+//! returns `None`, and the import is repeated.
 
 use std::{
     io::{self, Read, Seek, SeekFrom},
@@ -37,14 +36,14 @@ const OF_ROWS: u8 = 1;
 pub(super) const OF_CONTENT: u8 = 2;
 /// A frame is closed at the first row that makes it this large.
 pub(super) const FRAME_BYTES: usize = 64 << 10;
-/// A frame that claims more is damaged: no row comes near it.
+/// A longer frame is damaged: no row comes near this size.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
 /// A longer key is damaged. The store on disk has 16-bit key lengths, and adds a prefix of its own.
 const KEY_BYTES_MAX: usize = 60 << 10;
 const TRAILER_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;
 
-/// What a stream says of itself.
+/// The header of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
     /// The group.
@@ -58,10 +57,10 @@ pub struct SnapshotHeader {
 /// Why a snapshot was not imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// The stream is damaged or no snapshot. The group's state is as it was; fetch the snapshot again.
+    /// The stream is damaged or not a snapshot. The group's state is unchanged; fetch the snapshot again.
     #[error("the snapshot is damaged: {0}")]
     Damaged(&'static str),
-    /// The snapshot is of another group. The group's state is as it was.
+    /// The snapshot belongs to another group. The group's state is unchanged.
     #[error("the snapshot is of group {0}")]
     OtherGroup(u32),
     /// Reading the stream failed. Where it failed late, the group has no state until an import succeeds.
@@ -101,7 +100,7 @@ enum Stage {
 /// [`GraphStore::view`].
 ///
 /// # Errors
-/// [`StoreError::NoState`] where the group has no complete state there.
+/// [`StoreError::NoState`] if the group has no complete state there.
 pub fn export<V: ReadView>(view: V, group: GroupId) -> Result<Export<V>, StoreError> {
     let Applied { position, digest } = rows::applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
     let header = SnapshotHeader { group, position, digest };
@@ -174,7 +173,7 @@ impl<V: ReadView> Export<V> {
         }
     }
 
-    /// The next frame of rows, or the trailer where there are none.
+    /// The next frame of rows, or the trailer if none are left.
     fn frame(&mut self) -> Result<Bytes, StoreError> {
         let mut frame = BytesMut::with_capacity(FRAME_BYTES + 8);
         frame.put_bytes(0, 8);
@@ -223,7 +222,7 @@ impl<V: ReadView> Export<V> {
     }
 }
 
-/// `None`: the version is damaged, which whoever reads it finds.
+/// `None`: the version is damaged, which the importer will report.
 fn without_stamp(version: &[u8]) -> Option<Vec<u8>> {
     let (item, mut value) = (rows::VersionItem::parse(version).ok()?, Vec::with_capacity(version.len()));
     rows::put_item(
@@ -261,7 +260,7 @@ impl SnapshotHeader {
     /// Reads the header of a stream.
     ///
     /// # Errors
-    /// Where the stream cannot be read or does not begin with one.
+    /// If the stream cannot be read or has no valid header.
     pub fn read(reader: &mut impl Read) -> Result<Self, ImportError> {
         Self::read_with_version(reader).map(|(header, _)| header)
     }
@@ -285,15 +284,15 @@ impl SnapshotHeader {
     }
 }
 
-/// Reads a whole stream, and says where the state in it stands.
+/// Validates a whole stream, and returns its header.
 ///
 /// # Errors
-/// Where it is damaged, or of another group.
+/// If it is damaged, or of another group.
 pub fn check(group: GroupId, reader: &mut impl Read) -> Result<SnapshotHeader, ImportError> {
     inspect(group, reader).map(|(header, _)| header)
 }
 
-/// The same, and the feature level of the state.
+/// Like [`check`], and also returns the state's feature level.
 #[doc(hidden)]
 pub fn inspect(
     group: GroupId,
@@ -330,7 +329,7 @@ fn inspect_all(
                 if level > FeatureLevel::FIRST {
                     level = level.max(rows::level_of_item(&item, &value).unwrap_or_default());
                 }
-                take(&mut builder, &item, &value, &mut Unwritten)?;
+                take(&mut builder, &item, &value, &mut DiscardRows)?;
             }
         }
         Ok(())
@@ -364,7 +363,7 @@ pub(super) fn check_item(
     Ok(())
 }
 
-/// Replaces a group's state by that of a stream, which is read twice from where it stands now.
+/// Replaces a group's state with that of a stream, which is read twice from its current position.
 ///
 /// # Errors
 /// See [`ImportError`]: a damaged stream changes nothing; after an error of the store the group has no
@@ -377,7 +376,7 @@ pub fn import<S: GraphStore>(
     import_cut(store, group, reader, &Cut::default())
 }
 
-/// The same without what a cut leaves out.
+/// Like [`import`], without the items that a cut excludes.
 #[doc(hidden)]
 pub fn import_cut<S: GraphStore>(
     store: &S,
@@ -421,36 +420,36 @@ pub fn import_cut<S: GraphStore>(
     Ok(header)
 }
 
-/// Imports a graph in rows of release 0.1. They wait beside the graph until they are known to make one.
+/// Imports a graph in the layout of release 0.1. Its rows are staged in another group until they are validated.
 fn import_released<S: GraphStore>(
     store: &S,
     header: SnapshotHeader,
     reader: &mut impl Read,
 ) -> Result<(), ImportError> {
-    let (group, waiting) = (header.group, released::waiting(header.group));
-    store.end_group(waiting)?;
-    let digest = read_items(reader, waiting, OF_ROWS, |items| {
+    let (group, staging_group) = (header.group, released::staging_group(header.group));
+    store.end_group(staging_group)?;
+    let digest = read_items(reader, staging_group, OF_ROWS, |items| {
         let mut batch = Batch::new();
         items.into_iter().for_each(|(key, value)| batch.insert(key, value));
         Ok(store.commit(batch)?)
     })?;
-    let trial = released::convert(store, waiting, group, &mut |_| Ok(()));
+    let trial = released::convert(store, staging_group, group, &mut |_| Ok(()));
     if digest != header.digest || trial.as_ref().map(|sums| sums.released) != Ok(Some(digest)) {
-        store.end_group(waiting)?;
+        store.end_group(staging_group)?;
         return Err(match trial {
             Ok(_) | Err(StoreError::Damaged(_)) => ImportError::Damaged("its rows do not make a graph"),
             Err(error) => error.into(),
         });
     }
     begin(store, group)?;
-    let sums = released::convert(store, waiting, group, &mut |batch| store.commit(batch))?;
-    store.end_group(waiting)?;
+    let sums = released::convert(store, staging_group, group, &mut |batch| store.commit(batch))?;
+    store.end_group(staging_group)?;
     let mut batch = Batch::new();
     batch.put(layout::key(group), layout::row(FeatureLevel::FIRST, sums).0);
     Ok(finish(store, &header, batch)?)
 }
 
-/// Takes the old state away. The applied position is the first row to go: a part of that state is never taken for one.
+/// Removes the old state. The applied position goes first, so a partial state is never taken for a complete one.
 fn begin<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     if !mutant!(SnapshotImportKeepsOldRows) {
         store.end_group(group)?;
@@ -461,7 +460,7 @@ fn begin<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     store.commit(batch)
 }
 
-/// Says that the state is complete.
+/// Marks the state as complete.
 fn finish<S: GraphStore>(store: &S, header: &SnapshotHeader, mut batch: Batch) -> Result<(), StoreError> {
     batch.remove(rows::key(header.group, IMPORTING, &[]));
     let applied = Applied { position: header.position, digest: header.digest };
@@ -469,7 +468,7 @@ fn finish<S: GraphStore>(store: &S, header: &SnapshotHeader, mut batch: Batch) -
     store.commit(batch)
 }
 
-/// Takes an item of a graph's contents.
+/// Imports an item of a graph's contents.
 pub(super) fn take(
     builder: &mut Builder,
     key: &[u8],
@@ -489,7 +488,7 @@ pub(super) fn take(
     builder.take_row(entity, index, value, rows).map_err(refusal)
 }
 
-/// What an item adds to the digest of a stream of this version. The key is one within the group.
+/// An item's contribution to the digest of a stream of this version. The key has no group prefix.
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
@@ -497,10 +496,10 @@ pub fn item_sum(version: u8, key: &[u8], value: &[u8]) -> u128 {
     state.sum(&[&[0; 4], key].concat(), value)
 }
 
-/// For items that are only looked at.
-pub(super) struct Unwritten;
+/// Discards rows, for a pass that only validates.
+pub(super) struct DiscardRows;
 
-impl Rows for Unwritten {
+impl Rows for DiscardRows {
     fn add(&mut self, _: &[u8], _: &[&[u8]]) {}
 
     fn set(&mut self, _: &[u8], _: &[&[u8]], _: bool) {}
@@ -510,7 +509,7 @@ impl Rows for Unwritten {
 
 type Item = (Vec<u8>, Bytes);
 
-/// Shows all items of a stream.
+/// Visits all items of a stream.
 pub(super) fn each_item(
     group: GroupId,
     reader: &mut impl Read,
@@ -521,8 +520,7 @@ pub(super) fn each_item(
     read_items(reader, group, version, items).map(drop)
 }
 
-/// Reads the frames behind a header, checks them, and hands the items over frame by frame. Returns the
-/// digest of all.
+/// Reads and checks the frames after the header, and passes on the items of each. Returns their digest.
 pub(super) fn read_items(
     reader: &mut impl Read,
     group: GroupId,
@@ -547,7 +545,7 @@ pub(super) fn read_items(
         if length > FRAME_BYTES_MAX {
             return Err(ImportError::Damaged("a frame is too long"));
         }
-        // Grows with what really arrives, not with what the length claims.
+        // The length is untrusted, so the buffer grows with the bytes that arrive.
         let mut frame = Vec::new();
         reader.by_ref().take(u64::from(length)).read_to_end(&mut frame)?;
         if frame.len() as u64 != u64::from(length) {
@@ -558,7 +556,7 @@ pub(super) fn read_items(
         }
         let found = read_frame(&Bytes::from(frame), group)?;
         for (key, value) in &found {
-            // An item that came twice would count twice and be there once.
+            // A duplicate item would count twice in the digest but be stored once.
             if *key <= last {
                 return Err(ImportError::Damaged("the rows are not in order"));
             }

@@ -1,6 +1,6 @@
-//! Entities as rows: which ones the first block writes, and which each later version.
+//! Maps entities to rows: those of the first block, and those of each later version.
 //!
-//! The state machine and whoever brings a whole state write through here, so that equal contents give equal rows.
+//! The state machine and all imports write through this module, so that equal contents give equal rows.
 
 use std::{borrow::Cow, ops::ControlFlow};
 
@@ -20,11 +20,11 @@ use crate::{
     rows::{self, Creation, FarEnd, Head, Origin, VersionItem, When},
 };
 
-/// Where rows go, each in parts.
+/// A sink for rows, whose values come in parts.
 pub(crate) trait Rows {
-    /// A row that is not there, and does not change from then on.
+    /// Adds a new, immutable row.
     fn add(&mut self, key: &[u8], row: &[&[u8]]);
-    /// A row that later versions replace, as this one may do.
+    /// Sets a row that later versions may replace.
     fn set(&mut self, key: &[u8], row: &[&[u8]], is_new: bool);
     /// Removes a row, if it is there.
     fn unset(&mut self, key: &[u8]);
@@ -44,22 +44,21 @@ impl Rows for Batch {
     }
 }
 
-/// What changes add to the digests of a state.
+/// Deltas of a state's digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sums {
-    /// That of the contents.
+    /// For the content digest.
     pub(crate) content: u128,
-    /// That of release 0.1, where it is wanted.
+    /// For the digest of release 0.1, if that is maintained.
     pub(crate) released: Option<u128>,
 }
 
 impl Sums {
-    /// Nothing yet.
     pub(crate) fn new(with_released: bool) -> Self {
         Self { content: 0, released: with_released.then_some(0) }
     }
 
-    /// Adds what both count alike.
+    /// Adds to both digests.
     pub(crate) fn add(&mut self, sum: u128) {
         self.content = self.content.wrapping_add(sum);
         self.add_released(|| sum);
@@ -72,7 +71,7 @@ impl Sums {
     }
 }
 
-/// An entity as its row has it.
+/// A decoded entity row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) identity: Cid,
@@ -103,14 +102,14 @@ impl Later {
     }
 }
 
-/// What a version says beside its properties.
+/// The metadata of a new version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Next {
     pub(crate) version: Cid,
     pub(crate) generation: Generation,
     pub(crate) deleted: bool,
     pub(crate) when: When,
-    /// From when on the partition retires index rows.
+    /// The entry from which the partition retires index rows.
     pub(crate) activation: Option<Activation>,
 }
 
@@ -124,7 +123,7 @@ impl Stored {
         Ok(Self { identity, key, head, block })
     }
 
-    /// A node, from whatever `get` reads rows.
+    /// Reads a node through `get`.
     pub(crate) fn node(
         group: GroupId,
         identity: Cid,
@@ -134,7 +133,7 @@ impl Stored {
         get(&key)?.map(|row| Self::of_row(identity, key.to_vec(), &row)).transpose()
     }
 
-    /// An edge, likewise.
+    /// Reads an edge through `get`.
     pub(crate) fn edge(
         group: GroupId,
         identity: Cid,
@@ -155,7 +154,7 @@ impl Stored {
         get(&key)?.map(|row| Self::of_row(identity, key, &row)).transpose()
     }
 
-    /// Either.
+    /// Reads a node or an edge.
     pub(crate) fn any(
         view: &dyn ReadView,
         group: GroupId,
@@ -262,7 +261,7 @@ impl Stored {
         Self { identity, key: rows::node_key(group, identity), head: Head::first(creation, None), block }
     }
 
-    /// The same, for whoever has nothing more to do with it.
+    /// Like [`Self::begin_node`], without returning the entity.
     pub(crate) fn write_node(
         group: GroupId,
         identity: Cid,
@@ -363,7 +362,7 @@ impl Stored {
         Ok(())
     }
 
-    /// Writes where a later version is: its log index, and the key of the entity's row without its group.
+    /// Indexes a later version by CID: its log index, and the key of the entity's row without its group.
     fn index_version(&self, group: GroupId, version: Cid, index: Index, rows: &mut impl Rows) {
         rows.add(
             &rows::cid_key(group, rows::VERSION, version),
@@ -392,10 +391,10 @@ impl Stored {
         });
     }
 
-    /// Writes a later version. Both blocks must be sound.
+    /// Writes a later version. Both blocks must be valid.
     ///
     /// # Errors
-    /// Where a row is damaged.
+    /// If a row is damaged.
     pub(crate) fn append(
         &mut self,
         group: GroupId,
@@ -454,7 +453,7 @@ impl Stored {
     }
 }
 
-/// Writes the entities of a state whose versions come one after the other, oldest first.
+/// Writes entities from a sequence of their versions, oldest first.
 #[derive(Debug)]
 pub(crate) struct Builder {
     group: GroupId,
@@ -475,7 +474,7 @@ impl Builder {
         }
     }
 
-    /// Notes an item that is no version. The feature level and the horizon come before all versions, and say which have change rows.
+    /// Records an item that is not a version. The feature level and the horizon precede all versions, and determine which have change rows.
     pub(crate) fn note(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         match rows::table_of(key).filter(|_| key.len() == rows::KEY_PREFIX) {
             Some(rows::LEVEL) => {
@@ -492,7 +491,7 @@ impl Builder {
         self.last.as_ref()
     }
 
-    /// Takes a version as a snapshot has it.
+    /// Adds a version in the snapshot encoding.
     ///
     /// # Errors
     /// Like [`Builder::take`].
@@ -573,10 +572,10 @@ impl Builder {
         }
     }
 
-    /// Takes a version. Its entity's row must have this key, and only its first version may come with an id.
+    /// Adds a version. Its entity's row must have this key, and only its first version may come with an id.
     ///
     /// # Errors
-    /// Where it cannot be the next one there.
+    /// If it is not a valid successor of the last version.
     pub(crate) fn take(
         &mut self,
         key: &[u8],

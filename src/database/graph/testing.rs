@@ -108,7 +108,7 @@ impl Bench {
         self.run(operation).expect("the operation is allowed")
     }
 
-    /// Whatever happened, the running digest is that of the rows.
+    /// Asserts that the incremental digest equals the recomputed one.
     pub fn check_digest(&self) {
         let (digest, _) = digest::full_digest(&self.store, GROUP).expect("memory does not fail");
         assert_eq!(self.machine.digest(), digest);

@@ -31,7 +31,7 @@ use proptest::prelude::*;
 
 use super::{testing::*, *};
 
-/// What programs of release 0.1 can do, and what each one since could.
+/// The feature level of release 0.1, and those since.
 pub(crate) const LEVELS: [FeatureLevel; 3] =
     [FeatureLevel::FIRST, FeatureLevel::CONTENTS, FeatureLevel::CURRENT];
 

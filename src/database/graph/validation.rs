@@ -18,7 +18,7 @@ use super::{
     cursor::Cursor,
     level,
     machine::Applying,
-    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until, ends_life},
+    mvcc::{Found, Hints, Identity, ReadOp, ReadRequest, ReadResponse, Until, is_tombstone},
     rows::{self, HELD, KEY_PREFIX},
     stored::Stored,
     transaction::{Intent, all_holders, attempt_part, split_held_key},
@@ -31,7 +31,7 @@ const PAGE_ROWS: usize = 16_384;
 const CANDIDATE_BYTES_MAX: usize = 256 << 10;
 /// Change rows and intents that a one-phase commit examines while it is applied. Part of the log format.
 const ONE_PHASE_ROWS_MAX: usize = 1024;
-/// So many bytes of the blocks that are read count as one more row, in both limits. Part of the log format.
+/// In both limits, this many bytes of blocks count as one more row. Part of the log format.
 const ROW_BYTES: usize = 2048;
 
 /// A request to validate reads. The response has a `found` entry if there is a conflict.
@@ -87,7 +87,7 @@ pub(super) fn candidates(
                 .into_iter()
                 .filter(|_| !mutant!(ResidualSkipsOldVersions))
                 .chain([write.after])
-                .filter(|block| !ends_life(block))
+                .filter(|block| !is_tombstone(block))
             {
                 bytes += size_of::<Found>() + block.len();
                 found.push(Found { of, block: block.into(), ..bare(Identity::default()) });

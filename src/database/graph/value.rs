@@ -19,13 +19,13 @@ use crate::Cid;
 pub enum Value {
     /// Text.
     String(String),
-    /// A whole number.
+    /// An integer.
     Int(i64),
     /// A finite number; `1.0` stays apart from `1`.
     Float(f64),
     /// True or false.
     Bool(bool),
-    /// Bytes that are no text.
+    /// Binary data.
     Bytes(Vec<u8>),
     /// Another block.
     Link(Cid),
@@ -40,10 +40,10 @@ pub enum Value {
 /// The properties of a node or an edge by name, in canonical order of iteration.
 pub type Properties = BTreeMap<String, Value>;
 
-/// Why a value cannot be stored. Nothing was changed; repeating it will not help.
+/// Why a value cannot be stored. Nothing was changed; a retry will not help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// NaN or an infinity: no two tools agree on their bytes.
+    /// NaN or an infinity, which has no canonical encoding.
     #[error("NaN and infinities cannot be stored")]
     NotFinite,
     /// Arrays and maps nested too deeply.
@@ -58,17 +58,17 @@ pub enum ValueError {
 pub(crate) const RESERVED_NAME: &str = "/";
 
 impl Value {
-    /// Checks what the type does not say: numbers are finite, nesting is bounded.
+    /// Checks that floats are finite and nesting is bounded.
     ///
     /// # Errors
-    /// Names the first thing that cannot be stored.
+    /// Reports the first value that cannot be stored.
     pub fn check(&self) -> Result<(), ValueError> {
         self.check_within(VALUE_DEPTH_MAX)
     }
 
-    /// Bytes that it takes in a block or a message, about.
+    /// Its approximate size in a block or a message.
     pub(crate) fn size(&self) -> usize {
-        /// What the kind of a value takes, and a number, a truth or a CID at most.
+        /// An upper bound for a type marker with a number, a boolean or a CID.
         const SMALL: usize = 64;
         match self {
             Self::String(text) => SMALL + text.len(),
@@ -114,10 +114,10 @@ impl fmt::Debug for Value {
     }
 }
 
-/// Sorts properties and checks each: what enters the log must be the same bytes on every node.
+/// Sorts and checks properties, so that every node encodes them to the same bytes.
 ///
 /// # Errors
-/// Names the first value that cannot be stored.
+/// Reports the first value that cannot be stored.
 pub fn canonical_properties(properties: HashMap<String, Value>) -> Result<Properties, ValueError> {
     let properties: Properties = properties.into_iter().collect();
     check_entries(&properties, VALUE_DEPTH_MAX)?;

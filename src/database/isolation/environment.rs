@@ -1,4 +1,4 @@
-//! What a transaction asks of the node or the simulator that runs it.
+//! The interface from a transaction to the node or the simulator that runs it.
 
 use std::{
     fmt::Debug,
@@ -103,7 +103,8 @@ pub trait Supervisor: Monitor {
 
     fn statement_bytes_max(&self) -> usize;
 
-    /// What [`Monitor::reads_properties`] was told. A statement that commits in batches has one monitor for several transactions.
+    /// The properties reported to [`Monitor::reads_properties`]. A statement that commits in batches has one monitor for several
+    /// transactions.
     fn properties(&self) -> &PropertyReads;
 
     /// Whether its reads are served under the seal of a drop. Only an erasure's are.

@@ -20,7 +20,7 @@ fn writes(changes: &WriteSet) -> impl Iterator<Item = (Vec<ConflictKey>, Option<
             .is_none()
             .then(|| keys.iter().copied().take(2.min(keys.len() - 1)).chain([identity(id)]).collect());
         for (name, stored) in changed.now.iter().flat_map(|node| &node.properties) {
-            keys.extend(values::brief_of(name, stored).map(|hash| value(name, &hash)));
+            keys.extend(values::value_hash(name, stored).map(|hash| value(name, &hash)));
         }
         (keys, predecessor)
     });
@@ -70,7 +70,7 @@ impl Transaction {
     }
 }
 
-/// Whether commits with residual predicates conflict so often that they had better queue: more than about one in five.
+/// Whether commits with residual predicates conflict often enough to queue: more than about one in five.
 #[derive(Debug, Default)]
 pub struct ConflictRate(AtomicU32);
 

@@ -136,7 +136,7 @@ pub trait Transport {
     fn pause(&self) -> impl Future<Output = ()>;
 }
 
-/// A request that has no result yet, and the lock holders that it has met.
+/// A request that has no result yet, and the lock holders that have blocked it.
 #[derive(Default)]
 struct PendingRead {
     place: usize,
@@ -201,7 +201,7 @@ pub async fn read(
                             awaited.push(holder);
                         }
                     }
-                    // Waiting for a long commit is no failure.
+                    // Waiting for a long commit does not count as a failure.
                     until = transport.elapsed() + transport.timeout();
                     pending.push(read);
                 }

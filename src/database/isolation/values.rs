@@ -278,15 +278,15 @@ pub fn marks(labels: &BTreeSet<Arc<str>>, types: BTreeMap<String, String>) -> Ma
 
 /// A filter that partitions apply, as far as they can; [`passes`] does the rest.
 pub fn filter(filter: &NodeFilter) -> Filter {
-    let brief = |(name, value): &(Arc<str>, Value)| Some((name.to_string(), brief_of(name, value)?));
+    let brief = |(name, value): &(Arc<str>, Value)| Some((name.to_string(), value_hash(name, value)?));
     Filter {
         labels: filter.labels.iter().map(ToString::to_string).collect(),
         equal: filter.equal.iter().filter_map(brief).collect(),
     }
 }
 
-pub fn brief_of(name: &str, value: &Value) -> Option<ValueHash> {
-    // Equal times have one text: the same moment in two zones is two values.
+pub fn value_hash(name: &str, value: &Value) -> Option<ValueHash> {
+    // Equal times have one text: the same instant in two zones is two values.
     let (value, kind) = to_value(name, value).ok()?;
     brief(&value, kind)
 }
@@ -326,7 +326,7 @@ mod tests {
             (FLOAT, graph::Value::Array(vec![graph::Value::Float(1.5), "NaN".into(), "-inf".into()])),
         ] {
             let value = value_of(stored.clone(), Some(kind));
-            assert_eq!(brief_of("x", &value), brief(&stored, Some(kind)));
+            assert_eq!(value_hash("x", &value), brief(&stored, Some(kind)));
             assert_eq!(to_value("x", &value).unwrap(), (stored, Some(kind)));
         }
     }

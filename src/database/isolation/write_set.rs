@@ -54,7 +54,7 @@ pub(crate) struct Changed<T> {
     pub(crate) is_first: bool,
     /// The current value. `None`: deleted.
     pub(crate) now: Option<Arc<T>>,
-    /// Where an edge is.
+    /// An edge's endpoints and type.
     pub(crate) place: Option<EdgePlace>,
 }
 
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_change_rests_on_is_remembered_however_much_was_read() {
+    fn the_base_of_a_change_is_kept_however_much_was_read() {
         const REMEMBERED: usize = 1000;
         let mut changes = WriteSet::new(Pool::new(usize::MAX), 4 * BASE_BYTES * REMEMBERED);
         let found = |number| Found {

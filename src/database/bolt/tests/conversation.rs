@@ -1,4 +1,4 @@
-//! What a client sends, what the embedder is asked, what the client gets.
+//! Scripted exchanges between a client, the connection and the embedder.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ pub(super) fn greeted(settings: Settings, major: u8, minor: u8) -> Connection {
     connection
 }
 
-/// One that has logged on.
+/// A connection that has logged on.
 fn ready() -> Connection {
     let mut connection = greeted(settings(), 5, 4);
     send(&mut connection, &[(tag::HELLO, &[map([])]), (tag::LOGON, &[map([])])]);
@@ -44,7 +44,7 @@ fn open() -> Success<'static> {
     Success::Open { columns: &[], took: Duration::from_millis(2) }
 }
 
-/// What a statement did that only read.
+/// The summary of a read-only statement.
 pub(super) fn read() -> Summary {
     Summary { kind: Kind::Read, counters: Counters::default(), plan: None }
 }
@@ -74,7 +74,7 @@ fn expect_run(connection: &mut Connection, expected: &str) -> Run {
 const NONE: [Value; 0] = [];
 
 #[test]
-fn a_statement_and_its_rows_are_asked_for_in_one_go() {
+fn run_and_pull_can_be_pipelined() {
     let mut connection = ready();
     let extra = map([("mode", text("r")), ("db", text("d")), ("tx_timeout", Value::Float(1500.0))]);
     let fields = [text("RETURN $n"), map([("n", Value::Integer(1))]), extra];
@@ -162,7 +162,7 @@ fn all_is_ignored_from_a_failure_to_the_reset() {
 }
 
 #[test]
-fn a_reset_does_not_wait_for_what_is_under_way() {
+fn a_reset_interrupts_the_pending_request() {
     let mut connection = ready();
     send(&mut connection, &[(tag::RUN, &run("A")), (tag::PULL, &[map([])])]);
     expect_run(&mut connection, "A");
@@ -265,7 +265,7 @@ fn up_to_5_0_the_first_message_has_the_credentials() {
 }
 
 #[test]
-fn a_client_is_led_to_all_nodes() {
+fn a_routing_table_lists_all_nodes() {
     let mut connection = ready();
     let context = map([("address", text("h:1")), ("policy", text("near"))]);
     send(&mut connection, &[(tag::ROUTE, &[context, Value::List(Arc::default()), map([("db", text("d"))])])]);
@@ -286,7 +286,7 @@ fn a_client_is_led_to_all_nodes() {
 }
 
 #[test]
-fn what_a_client_makes_the_server_hold_is_bounded() {
+fn the_memory_of_a_connection_is_bounded() {
     let long = text(&"x".repeat(100));
     let limits = Limits {
         message_bytes_max: 90,
@@ -374,7 +374,7 @@ fn a_plan_is_a_tree_with_the_last_operator_on_top() {
 }
 
 #[test]
-fn notifications_say_where_they_belong() {
+fn notifications_carry_their_position() {
     let mut connection = ready();
     send(&mut connection, &[(tag::RUN, &run("A")), (tag::DISCARD, &[map([])])]);
     expect_run(&mut connection, "A");

@@ -1,4 +1,4 @@
-//! Clients that send anything.
+//! Random client input.
 
 use kotoba_query::Value;
 use proptest::prelude::*;
@@ -9,9 +9,9 @@ use super::{
 };
 use crate::{tag, *};
 
-/// Answers whatever is asked, now and then with a failure.
-fn answer(connection: &mut Connection, request: &Request, luck: u8) {
-    if luck % 8 == 7 {
+/// Answers any request, sometimes with a failure.
+fn answer(connection: &mut Connection, request: &Request, choices: u8) {
+    if choices % 8 == 7 {
         return connection.failure("Neo.DatabaseError.General.UnknownError", "");
     }
     match request {
@@ -25,7 +25,7 @@ fn answer(connection: &mut Connection, request: &Request, luck: u8) {
         }
         Request::Pull(_) => {
             connection.record(&[Value::Null]);
-            if luck.is_multiple_of(2) {
+            if choices.is_multiple_of(2) {
                 connection.success(Success::More);
             } else {
                 connection.success(end(&read()));
@@ -37,8 +37,8 @@ fn answer(connection: &mut Connection, request: &Request, luck: u8) {
 }
 
 /// Gives a connection bytes in pieces. Some requests are left unanswered for a while.
-fn converse(connection: &mut Connection, bytes: &[u8], step: usize, luck: &[u8]) {
-    let mut luck = luck.iter().copied().cycle();
+fn converse(connection: &mut Connection, bytes: &[u8], step: usize, choices: &[u8]) {
+    let mut choices = choices.iter().copied().cycle();
     let mut asked = None;
     for part in bytes.chunks(step) {
         if connection.receive(part).is_err() {
@@ -49,17 +49,17 @@ fn converse(connection: &mut Connection, bytes: &[u8], step: usize, luck: &[u8])
                 assert!(asked.is_none() || request == Request::Reset);
                 asked = Some(request);
             }
-            if luck.next().is_some_and(|luck| luck.is_multiple_of(3)) {
+            if choices.next().is_some_and(|choices| choices.is_multiple_of(3)) {
                 break;
             }
             let Some(request) = asked.take() else { break };
-            answer(connection, &request, luck.next().unwrap_or_default());
+            answer(connection, &request, choices.next().unwrap_or_default());
         }
         connection.take_output();
     }
 }
 
-/// What clients send, one after the other and in any order.
+/// Any client message.
 fn any_message() -> impl Strategy<Value = Vec<u8>> {
     let empty = || map([]);
     let rows = |qid| map([("n", Value::Integer(5)), ("qid", Value::Integer(qid))]);
@@ -84,9 +84,9 @@ fn any_message() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn any_bytes(bytes: Vec<u8>, step in 1..50_usize, luck in prop::collection::vec(any::<u8>(), 1..20)) {
-        converse(&mut Connection::new(settings()), &bytes, step, &luck);
-        converse(&mut greeted(settings(), 4, 4), &bytes, step, &luck);
+    fn any_bytes(bytes: Vec<u8>, step in 1..50_usize, choices in prop::collection::vec(any::<u8>(), 1..20)) {
+        converse(&mut Connection::new(settings()), &bytes, step, &choices);
+        converse(&mut greeted(settings(), 4, 4), &bytes, step, &choices);
     }
 
     #[test]
@@ -94,7 +94,7 @@ proptest! {
         messages in prop::collection::vec(any_message(), 0..40),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         step in 1..200_usize,
-        luck in prop::collection::vec(any::<u8>(), 1..20),
+        choices in prop::collection::vec(any::<u8>(), 1..20),
     ) {
         let mut connection = greeted(settings(), 5, 4);
         let hello = [message(tag::HELLO, &[map([])]), message(tag::LOGON, &[map([])])].concat();
@@ -107,6 +107,6 @@ proptest! {
                 bytes[place] = byte;
             }
         }
-        converse(&mut connection, &bytes, step, &luck);
+        converse(&mut connection, &bytes, step, &choices);
     }
 }

@@ -107,7 +107,7 @@ fn times_and_places() {
 }
 
 #[test]
-fn moments_are_local_in_old_versions() {
+fn date_times_are_local_in_old_versions() {
     let at = |seconds, zone| Value::DateTime(DateTime { seconds, nanoseconds: 5, zone });
     let offset = at(0, Zone::Offset(60));
     check(offset.clone(), NEW, "B3 'I 00 05 3C");
@@ -119,7 +119,7 @@ fn moments_are_local_in_old_versions() {
 }
 
 #[test]
-fn elements_have_names_that_are_text_from_5_0_on() {
+fn elements_have_string_ids_from_5_0_on() {
     let node =
         |id| Arc::new(Node { id: NodeId(name(id)), labels: ["L".into()].into(), properties: [].into() });
     let relationship = |id, start, end| {
@@ -157,7 +157,7 @@ fn elements_have_names_that_are_text_from_5_0_on() {
     }
 }
 
-/// Polls a future that waits for nobody: it only lets others go first.
+/// Polls a future that only yields and never waits.
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
@@ -170,7 +170,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn numbers_of_nodes_are_what_statements_tell() {
+fn numeric_ids_equal_those_of_statements() {
     let statement = Statement::parse("CREATE (n) RETURN n, id(n)").unwrap();
     let cursor = block_on(statement.run(MemoryGraph::new(), Map::new(), Context::default()));
     let rows = block_on(cursor.unwrap().next(1)).unwrap();
@@ -180,7 +180,7 @@ fn numbers_of_nodes_are_what_statements_tell() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_values_are_refused() {
     let cases = [
         ("", "ends within"),
         ("C7", "no meaning"),
@@ -209,7 +209,7 @@ fn what_cannot_be_is_refused() {
 }
 
 #[test]
-fn parts_of_a_second_are_never_negative() {
+fn nanoseconds_are_never_negative() {
     let half_before = Duration { months: 0, days: 0, seconds: -1, nanoseconds: 500_000_000 };
     assert_eq!(unpack(&bytes("B4 'E 00 00 00 CA E2 32 9B 00"), NEW), Ok(Value::Duration(half_before)));
 }
@@ -222,7 +222,7 @@ fn any_value() -> impl Strategy<Value = Value> {
         any::<i16>().prop_map(|value| Value::Integer(value.into())),
         (-1e300..1e300).prop_map(Value::Float),
         ".{0,20}".prop_map(|value| Value::String(value.into())),
-        // Some messages are longer than a part.
+        // Some messages are longer than a chunk.
         (0..5_000_usize).prop_map(|length| Value::Bytes(vec![7; length].into())),
     ];
     leaf.prop_recursive(4, 60, 20, |inner| {
@@ -236,7 +236,7 @@ fn any_value() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn values_come_back_as_they_were(value in any_value()) {
+    fn values_round_trip(value in any_value()) {
         prop_assert_eq!(unpack(&pack(&value, NEW), NEW), Ok(value));
     }
 }

@@ -1,4 +1,4 @@
-//! What a continuous backup reads of a partition. `docs/internals/archive.md` has the protocol.
+//! The partition's side of continuous backups. `docs/internals/archive.md` has the protocol.
 
 mod page;
 mod record;

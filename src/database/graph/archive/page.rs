@@ -1,4 +1,4 @@
-//! Reads the records of a partition in pages. Nothing is pinned: each page reports the horizon, and the archiver judges it.
+//! Reads the records of a partition in pages. Nothing is pinned: each page reports the horizon, and the archiver checks it.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -54,7 +54,7 @@ struct Reader<'v> {
     view: &'v dyn ReadView,
     group: GroupId,
     page: Page,
-    /// Those whose names the page has.
+    /// The users whose names are in the page.
     users: BTreeSet<u64>,
     cost: usize,
 }
@@ -172,7 +172,7 @@ impl Reader<'_> {
             entity: entity[KEY_PREFIX - 1..].to_vec(),
             index: when.index.0,
             timestamp: when
-                .number
+                .timestamp
                 .map_or_else(|| cut::clock_before(self.view, self.group, when.index.0 + 1), Ok)?,
             stamp: when.stamp,
             is_truncated: origin.is_some(),

@@ -30,11 +30,11 @@ pub struct Version {
     /// The entity had no first block when this version was read. Then `key` is its key.
     pub is_truncated: bool,
     pub key: Option<String>,
-    /// Those of an edge, unless the block names them.
+    /// An edge's endpoints, unless the block has them.
     pub(crate) endpoints: Option<Endpoints>,
     #[serde(with = "serde_bytes")]
     pub block: Vec<u8>,
-    /// The entity's stored numeric id. In an archive it precedes the record, behind [`ID_TAG`].
+    /// The entity's stored numeric id. In an archive it precedes the record, after [`ID_TAG`].
     #[serde(skip)]
     pub id: Option<i64>,
 }

@@ -1,4 +1,4 @@
-//! The items of a snapshot: making them, and telling what they are.
+//! Builds and classifies the items of a snapshot.
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::{GroupId, Index};
@@ -26,7 +26,7 @@ pub struct Item {
     /// It begins with the group, so items sort by partition and then in the order of their snapshot.
     pub key: Vec<u8>,
     pub value: Vec<u8>,
-    /// What it adds to the digest.
+    /// Its contribution to the digest.
     pub sum: u128,
 }
 
@@ -67,7 +67,7 @@ impl Item {
         let (entity, index) = content::split_key(key).ok_or(StoreError::Damaged("a version's key"))?;
         let item = VersionItem::parse(value)?;
         let entity = [&rows::group_prefix(group_of(node_of(entity)?)), &entity[KEY_PREFIX - 1..]].concat();
-        let when = When { number: Some(item.timestamp.unwrap_or(clock)), ..item.when(index) };
+        let when = When { timestamp: Some(item.timestamp.unwrap_or(clock)), ..item.when(index) };
         Ok(Self::version(
             &entity,
             Cid::of(item.block),
@@ -82,7 +82,7 @@ impl Item {
         Self::plain(level::key(group), level::row(level).into())
     }
 
-    /// The horizon of a partition that has versions of all these. `None`: they have their whole history.
+    /// The horizon of a partition that merges these cuts. `None`: their history is complete.
     pub fn horizon<'c>(group: GroupId, cuts: impl Iterator<Item = &'c Cut>) -> Option<Self> {
         let merged = |one: Horizon, other: &Horizon| Horizon {
             oldest: one.oldest.max(other.oldest),
@@ -155,7 +155,7 @@ impl archive::Version {
             target_generation: Generation(ends.target_generation),
         });
         let origin = self.is_truncated.then_some(Origin { target, key: self.key, created: None });
-        let when = When { index: Index(self.index), number: Some(self.timestamp), stamp: self.stamp };
+        let when = When { index: Index(self.index), timestamp: Some(self.timestamp), stamp: self.stamp };
         let entity = [&rows::group_prefix(group)[..], &self.entity].concat();
         Item::version(
             &entity,
@@ -196,7 +196,7 @@ pub enum Role {
 
 impl Role {
     /// # Errors
-    /// If the item is damaged or of an unknown table: nothing is dropped unseen.
+    /// If the item is damaged or of an unknown table, so that nothing is dropped silently.
     pub fn of(key: &[u8], value: &[u8]) -> Result<Self, StoreError> {
         if let Some((_, index)) = content::split_key(key) {
             return Ok(Self::Version(index));

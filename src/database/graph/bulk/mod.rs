@@ -1,7 +1,6 @@
-//! Whole partitions made without their logs: the formats behind offline import, restore and repartitioning.
+//! Builds partitions without their logs, for offline import, restore and repartitioning.
 //!
-//! Everything here works on the *items* of a snapshot of contents (`docs/internals/graph-format.md`), one at a time. Sorting and files are
-//! the caller's.
+//! Everything here streams the *items* of a content snapshot (`docs/internals/graph-format.md`). The caller does the sorting and I/O.
 
 mod history;
 mod item;

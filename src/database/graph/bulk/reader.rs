@@ -1,4 +1,4 @@
-//! Reading a snapshot in one pass, without a store: as its items, or as the rows that a store would hold.
+//! Reads a snapshot in one pass, without a store: as its items, or as the rows that a store would hold.
 
 use std::{collections::BTreeSet, io::Read, ops::ControlFlow};
 
@@ -20,7 +20,7 @@ pub fn is_readable(level: FeatureLevel) -> bool {
     level >= FeatureLevel::CONTENTS && level == level.partition_format()
 }
 
-/// Shows the items that a cut keeps. They are void unless the whole snapshot turns out to be sound.
+/// Visits the items that a cut keeps. The caller must discard them if an error follows.
 ///
 /// # Errors
 /// If the snapshot is damaged or of another group, or `visit` fails.
@@ -52,7 +52,7 @@ pub fn read_items(
     Ok(header)
 }
 
-/// Shows the rows that [`snapshot::import_cut`] would store, in no order. A later row replaces an earlier one of the same key.
+/// Visits the rows that [`snapshot::import_cut`] would store, unordered. A later row replaces an earlier one with the same key.
 ///
 /// # Errors
 /// Like [`read_items`].
@@ -75,7 +75,7 @@ pub fn read_rows(
     Ok(rows.result?)
 }
 
-/// Shows the items of a stored partition.
+/// Visits the items of a stored partition.
 ///
 /// # Errors
 /// If the store or `visit` fails.
@@ -93,7 +93,7 @@ pub type ItemVisitor<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<(), StoreEr
 /// Takes a key and the parts of a value.
 type RowVisitor<'v> = &'v mut dyn FnMut(&[u8], &[&[u8]]) -> Result<(), StoreError>;
 
-/// Hands rows on until the first failure.
+/// Forwards rows until the first failure.
 struct FallibleRows<'v> {
     visit: RowVisitor<'v>,
     /// The index rows of the last node, which its later versions may remove.

@@ -1,4 +1,4 @@
-//! Merging the sessions that one client has in several partitions.
+//! Merges the sessions that one client has in several partitions.
 //!
 //! A request that any of them executed must not execute again. So the merged session refuses every id that one of them refuses,
 //! and remembers the outcomes above those. An id with two different outcomes is ambiguous, and expires with all below it.
@@ -27,8 +27,8 @@ pub struct SessionRecord {
 }
 
 impl SessionRecord {
-    /// Of a [`Role::Session`](super::Role) item. The new log begins `gap` entries above the end of the item's, and the session
-    /// stays as idle as it was.
+    /// Converts a [`Role::Session`](super::Role) item. The new log begins `gap` entries above the end of the old one, and the session keeps
+    /// its idle time.
     ///
     /// # Errors
     /// If the item is damaged.

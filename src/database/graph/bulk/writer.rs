@@ -1,4 +1,4 @@
-//! Writing a snapshot from its items. It has the bytes that an export of the same contents has.
+//! Writes a snapshot from its items. The bytes equal those of an export of the same contents.
 
 use std::io::{self, Seek, Write};
 
@@ -23,7 +23,7 @@ pub struct SnapshotWriter<W> {
 }
 
 impl<W: Write + Seek> SnapshotWriter<W> {
-    /// Begins one in an empty file.
+    /// Starts a snapshot in an empty file.
     ///
     /// # Errors
     /// If writing fails.

@@ -27,7 +27,7 @@ use crate::{
     stored::{Builder, Stored, Sums},
 };
 
-/// The rows that a version writes, about.
+/// The approximate number of rows that a version writes.
 const ROWS_PER_RECORD: usize = 6;
 
 /// The row of the sum, which only a partition that is being loaded has.
@@ -160,7 +160,7 @@ impl Applying<'_> {
         let taken = builder.take_version(
             entity,
             item.origin,
-            Creation { when: When { number: Some(timestamp), ..original }, id: item.id },
+            Creation { when: When { timestamp: Some(timestamp), ..original }, id: item.id },
             block,
             &mut self.overlay,
         );

@@ -28,7 +28,7 @@ use crate::{
 
 /// The size at which a page ends. Applying one holds up the other groups of a node.
 pub const PAGE_BYTES: usize = 256 << 10;
-/// A row that is only passed counts this much less.
+/// A skipped row counts with its size divided by this.
 const PASSED_DIVISOR: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,7 +149,7 @@ struct Reader<'v> {
 }
 
 impl Reader<'_> {
-    /// Passes a row. Breaks when the page is full.
+    /// Consumes a row. Breaks when the page is full.
     fn pass(&mut self, key: &[u8], row: &[u8], record: Option<Record>) -> ControlFlow<()> {
         self.cost += record.as_ref().map_or((key.len() + row.len()).div_ceil(PASSED_DIVISOR), Record::bytes);
         self.page.records.extend(record);
@@ -231,10 +231,10 @@ impl Reader<'_> {
             (entity.version_at(change.when.index, &mut |key| self.view.get(key))?, Vec::new());
         rows::put_item(&mut item, when, entity.head.id, Origin::of(&entity.head).as_ref(), &block);
         let key = [&entity.key[KEY_PREFIX - 1..], &when.index.0.to_be_bytes()].concat();
-        Ok(Record::Version { key, item, timestamp: when.number.unwrap_or_default() })
+        Ok(Record::Version { key, item, timestamp: when.timestamp.unwrap_or_default() })
     }
 
-    /// Takes the other rows out of the partition's digest, so it reads no version.
+    /// Subtracts the other rows from the partition's digest, so it reads no version.
     fn digest(&mut self) -> Result<(), StoreError> {
         self.page.sum =
             rows::applied(&self.view, self.group)?.ok_or(StoreError::NoState(self.group.0))?.digest;

@@ -1,5 +1,5 @@
-//! A pinned partition neither collects nor purges, so each page of a copy may come from another replica and moment. An erasure does
-//! not wait: it breaks the pins.
+//! A pinned partition neither collects nor purges, so each page of a copy may be read from any replica at any time. An erasure does not
+//! wait: it breaks the pins.
 
 use std::collections::BTreeMap;
 

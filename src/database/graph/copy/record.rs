@@ -87,7 +87,7 @@ impl Record {
         })
     }
 
-    /// About its encoded size.
+    /// Its approximate encoded size.
     pub fn bytes(&self) -> usize {
         16 + match self {
             Self::Version { key, item, .. } => key.len() + item.len(),

@@ -43,7 +43,7 @@ pub fn is_collectable(view: &dyn ReadView, group: GroupId, horizon: Timestamp) -
     Ok(has_work)
 }
 
-/// The change rows below a horizon. The range begins behind the tombstones of collected ones.
+/// The change rows below a horizon. The range begins after the tombstones of collected ones.
 fn due_changes(group: GroupId, stored: &Horizon, horizon: Timestamp) -> KeyRange {
     changes::range(group, Timestamp::ZERO, horizon).after(&rows::key(group, CHANGE, &[&stored.cursor]))
 }
@@ -86,7 +86,7 @@ impl Applying<'_> {
         let mut entity = change.entity(self.group, &mut |key| self.overlay.peek(key))?;
         self.overlay.unset(key);
         self.horizon.cursor = key[KEY_PREFIX..].to_vec();
-        self.horizon.oldest = self.horizon.oldest.max(change.when.number.unwrap_or_default().including());
+        self.horizon.oldest = self.horizon.oldest.max(change.when.timestamp.unwrap_or_default().including());
         if let Some(predecessor) = change.predecessor {
             self.truncate(&mut entity, &[predecessor], change.when.index)?;
         }

@@ -56,7 +56,7 @@ impl HistoryEntry {
         postcard::to_extend(self, out).expect("plain data always encodes").into()
     }
 
-    /// `None` if the payload is no such entry, or must not be applied.
+    /// `None` if the payload is not a history entry, or must not be applied.
     pub(crate) fn decode(group: GroupId, payload: &[u8]) -> Option<(Request<'_>, Self)> {
         let (client_id, request_id, acked_below, body) = command::split_session(KIND_HISTORY, payload)?;
         let (entry, mut seen) = (exactly(body)?, BTreeSet::new());

@@ -1,5 +1,5 @@
-//! Erasure. An entity's versions give way to one tombstone, which keeps its generation: otherwise the same content would begin
-//! generation 1 again, and regain old edges.
+//! Erasure replaces an entity's versions with one tombstone, which keeps its generation. Otherwise the same content would begin generation
+//! 1 again, and regain old edges.
 
 use kotoba_base::level::FeatureLevel;
 use kotoba_consensus::raft::Index;
@@ -37,7 +37,7 @@ impl Applying<'_> {
                 self.remember_creation(&mut entity, dropped[0])?;
             }
             self.truncate(&mut entity, &dropped, kept)?;
-            // A version block without a predecessor is how the change feed knows an erasure.
+            // The change feed recognizes an erasure by a version block without a predecessor.
             let (identity, kind, when) = (entity.identity, entity.head.kind(), entity.head.when());
             let change = ChangeRow { identity, kind, when, predecessor: None };
             if let Some(key) = self.stored_change_key(change) {
@@ -55,7 +55,7 @@ impl Applying<'_> {
     fn remember_creation(&mut self, entity: &mut Stored, oldest: Index) -> Result<(), StoreError> {
         let (when, block) = entity.version_at(oldest, &mut |key| self.overlay.peek(key))?;
         if !entity.head.is_truncated || is_initial_version(&block) {
-            entity.head.created = when.number;
+            entity.head.created = when.timestamp;
             entity.write_head(&mut self.overlay, false);
         }
         Ok(())
@@ -68,7 +68,7 @@ impl Applying<'_> {
         let block = block.encode().expect("a block without properties always encodes");
         self.prepare_single_write(false)?;
         let (when, activation) = (self.when(self.clock), self.activation);
-        self.living.remove(identity);
+        self.live_nodes.remove(identity);
         let next = Next { version: Cid::of(&block), generation, deleted: true, when, activation };
         entity.append(self.group, next, block, &mut self.overlay, &mut self.sums)
     }

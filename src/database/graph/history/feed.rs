@@ -65,7 +65,7 @@ impl FeedPosition {
 /// A version, as the feed delivers it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeEvent {
-    /// Where the feed goes on behind it.
+    /// The position from which the feed resumes after it.
     pub position: FeedPosition,
     /// The entity in this version, without a block.
     pub entity: Found,
@@ -74,19 +74,19 @@ pub struct ChangeEvent {
 }
 
 impl ChangeEvent {
-    /// About the memory that it takes.
+    /// Its approximate size in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.change.after.len() + self.change.before.as_ref().map_or(0, Vec::len)
     }
 }
 
-/// A read that the caller serves at the feed's end timestamp, resolving the locks that it meets.
+/// A read that the caller serves at the feed's end timestamp, resolving any locks.
 #[derive(Clone, Debug)]
 pub struct FeedRequest {
-    /// Where it goes.
+    /// The partition to read.
     pub partition: GroupId,
-    /// What it asks.
+    /// The read operation.
     pub question: ReadOp,
     /// Where the previous page ended.
     pub after: Option<Vec<u8>>,

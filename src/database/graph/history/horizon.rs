@@ -28,7 +28,7 @@ pub struct Horizon {
 pub(crate) enum Sweep {
     #[default]
     Pending,
-    /// It goes on at this key of the history table, without its group and table.
+    /// Resumes at this key of the history table, without its group and table.
     At(Vec<u8>),
     Done,
 }
@@ -77,7 +77,7 @@ impl Horizon {
     }
 }
 
-/// Refuses a read of a snapshot that has lost versions. The snapshot at zero is empty for ever.
+/// Refuses a read of a snapshot that has lost versions. The snapshot at zero is empty forever.
 pub(crate) fn check_snapshot(oldest: Timestamp, snapshot: Timestamp) -> Result<(), StoreError> {
     match snapshot < oldest && snapshot > Timestamp::ZERO && !mutant!(ReadIgnoresGcHorizon) {
         true => Err(StoreError::Expired { wanted: snapshot.0, oldest: oldest.0 }),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `horizon` | how far a partition's history reaches back |
 //! | `entry` | the log entries that collect and erase |
-//! | `collection` | garbage collection behind the horizon |
+//! | `collection` | garbage collection below the horizon |
 //! | `erasure` | removes the contents of entities |
 //! | `purge` | removes tombstones, and the edges that depend on them |
 //! | `lineage` | follows a relationship through reverts |

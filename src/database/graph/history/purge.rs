@@ -44,8 +44,8 @@ pub struct Purge {
 }
 
 impl Purge {
-    /// Examines the nodes behind `after` that were ever deleted, in a range of timestamps whose end has been collected. A node that
-    /// lives again and has no version in that range was handled before.
+    /// Examines the nodes after `after` that were ever deleted, in a range of timestamps whose end has been collected. A node that is live
+    /// again and has no version in that range was handled before.
     ///
     /// # Errors
     /// If the store fails or a row is damaged.
@@ -69,7 +69,7 @@ impl Purge {
             let index = current.head.index;
             let Some(Stored { head, .. }) = reader.seen(current)? else { continue };
             let (timestamp, generation) =
-                (head.number.unwrap_or(activation.floor), head.generation.0 - u64::from(!head.deleted));
+                (head.timestamp.unwrap_or(activation.floor), head.generation.0 - u64::from(!head.deleted));
             if timestamp >= range.end || generation == 0 || !head.deleted && timestamp < range.start {
                 continue;
             }
@@ -85,7 +85,7 @@ impl Purge {
         self.generations.is_empty()
     }
 
-    /// What finds the edges in a partition that is fenced.
+    /// The query that finds the edges in a fenced partition.
     #[must_use]
     pub fn query(&self) -> HistoryQuery {
         HistoryQuery::EndedEdges(
@@ -125,7 +125,7 @@ impl Applying<'_> {
         for place in places {
             let Some(mut entity) = self.current(place)? else { continue };
             let (identity, kind, when) = (entity.identity, entity.head.kind(), entity.head.when());
-            if when.number >= Some(below)
+            if when.timestamp >= Some(below)
                 || kind == Kind::Node && !entity.head.deleted
                 || self.stored_change_key(ChangeRow { identity, kind, when, predecessor: None }).is_some()
                 || self.holder_of(&entity.key)?.is_some()

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 /// How long a step of an erasure may take before it counts as abandoned.
 const ERASURE_MICROS_MAX: u64 = 60_000_000;
 
-/// How long history is kept, and how far it is given up. The default keeps everything.
+/// How long history is kept, and its current horizon. The default keeps everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// In timestamps, which are microseconds of the cluster's running time. `None`: for ever.
+    /// In timestamps, which are microseconds of the cluster's running time. `None`: forever.
     pub period: Option<u64>,
     horizon: Timestamp,
     holds: BTreeMap<String, Hold>,
@@ -75,7 +75,7 @@ impl Retention {
         self.advance_up_to(None, now, anchors);
     }
 
-    /// The same with one more snapshot that is held.
+    /// Like [`Self::advance`], with one more held snapshot.
     #[doc(hidden)]
     pub fn advance_up_to(&mut self, limit: Option<Timestamp>, now: Timestamp, anchors: &TimeAnchors) {
         self.holds.retain(|_, hold| hold.expires.0 > anchors.without_skips(hold.timestamp.0, now.0));

@@ -1,7 +1,7 @@
 //! Stores a large property value once for all superseded versions of its entity, from feature level 9. Blocks and CIDs do not
 //! change: a reader puts the values back. The current version stays whole, so reading the present costs nothing more.
 //!
-//! | table | key behind it | value |
+//! | table | key suffix | value |
 //! |---|---|---|
 //! | `1d` shared value | the entity's row, 16 bytes of BLAKE3 of the value | the log index of the last version that uses it, the value |
 //!
@@ -20,7 +20,7 @@ use crate::{
     stored::Rows,
 };
 
-/// Encoded bytes from which on a value is shared. A row of its own costs about 70.
+/// The encoded size from which a value is shared. A separate row costs about 70 bytes.
 const VALUE_BYTES_MIN: usize = 256;
 /// An empty string, which keeps a block decodable.
 const PLACEHOLDER: [u8; 1] = [0x60];
@@ -102,11 +102,11 @@ fn assemble(
     let damaged = || StoreError::Damaged("a version");
     let ((count, mut rest), mut block) = (rest.split_first_chunk().ok_or_else(damaged)?, Vec::new());
     for _ in 0..u32::from_le_bytes(*count) {
-        let (piece, behind) = rows::split_counted(rest).ok_or_else(damaged)?;
-        let (hash, behind) = behind.split_first_chunk().ok_or_else(damaged)?;
+        let (piece, tail) = rows::split_counted(rest).ok_or_else(damaged)?;
+        let (hash, tail) = tail.split_first_chunk().ok_or_else(damaged)?;
         block.extend_from_slice(piece);
         block.extend_from_slice(&value(hash)?);
-        rest = behind;
+        rest = tail;
     }
     block.extend_from_slice(rest);
     Ok((when, block.into()))

@@ -1,4 +1,4 @@
-//! Removes an entity's oldest versions. What is left are exactly the rows that an import of the remaining versions writes.
+//! Removes an entity's oldest versions. The remaining rows equal those that an import of the remaining versions writes.
 
 use std::collections::BTreeSet;
 

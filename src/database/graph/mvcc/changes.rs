@@ -40,11 +40,11 @@ impl ChangeQuery {
 
 impl Executor<'_> {
     pub(super) fn changes(&mut self, ChangeQuery { since, entities }: ChangeQuery) -> Result<(), StoreError> {
-        let (view, request) = (self.view, self.look);
+        let (view, request) = (self.view, self.request);
         let is_complete =
             level::has_changes_since(view, self.group, since)? || mutant!(ProjectionIgnoresActivation);
         if !is_complete {
-            self.answer.resume = Some(ChangeQuery::EXPIRED.to_vec());
+            self.response.resume = Some(ChangeQuery::EXPIRED.to_vec());
             return Ok(());
         }
         let range = changes::range(self.group, since, request.timestamp);
@@ -55,8 +55,8 @@ impl Executor<'_> {
             }
             let change = ChangeRow::parse(&key, &row)?;
             let visible = match (change.kind, entities) {
-                (Kind::Node, Entities::All | Entities::Nodes) => self.moment.node(change.identity)?,
-                (Kind::Edge, Entities::All | Entities::Edges) => self.moment.edge(change.identity)?,
+                (Kind::Node, Entities::All | Entities::Nodes) => self.reader.node(change.identity)?,
+                (Kind::Edge, Entities::All | Entities::Edges) => self.reader.edge(change.identity)?,
                 _ => None,
             };
             if let Some(visible) = visible.filter(|visible| visible.head.index == change.when.index) {
@@ -71,10 +71,10 @@ impl Executor<'_> {
 
     /// The holders of all intents that may commit below the reader. One intent that was locked after the reader's admission
     /// proves that its transaction commits above, so a large commit costs one seek.
-    pub(super) fn all_met(&self) -> Result<Vec<Holder>, StoreError> {
+    pub(super) fn all_blocking_holders(&self) -> Result<Vec<Holder>, StoreError> {
         let intents = first_intents(self.view, self.group, self.hints.first_locks.as_ref())?.into_iter();
         let intents = intents.filter(|intent| {
-            intent.since <= self.look.admitted.0 && !self.look.ignored.contains(&intent.holder.attempt)
+            intent.since <= self.request.admitted.0 && !self.request.ignored.contains(&intent.holder.attempt)
         });
         Ok(intents.map(|intent| intent.holder).collect())
     }

@@ -24,86 +24,86 @@ pub(super) const ROWS_AT_ONCE: usize = 512;
 pub(crate) fn read_with(
     view: &dyn ReadView,
     group: GroupId,
-    look: &ReadRequest<&ReadOp>,
+    request: &ReadRequest<&ReadOp>,
     hints: &Hints,
     quota: Quota<'_>,
 ) -> Result<ReadResponse, StoreError> {
     let is_unadmitted =
-        look.admitted == CLOSED && hints.closed < look.timestamp && !mutant!(WeakReadSkipsClosedCheck);
-    if is_unadmitted && cut::closed_timestamp(view, group, None, None)? < look.timestamp {
+        request.admitted == CLOSED && hints.closed < request.timestamp && !mutant!(WeakReadSkipsClosedCheck);
+    if is_unadmitted && cut::closed_timestamp(view, group, None, None)? < request.timestamp {
         return Err(StoreError::NoState(group.0));
     }
-    match look.question {
-        ReadOp::Conflicts(query) => return validation::validate(view, group, look, query, hints),
-        ReadOp::Candidates(query) => return validation::candidates(view, group, look, query, hints),
+    match request.question {
+        ReadOp::Conflicts(query) => return validation::validate(view, group, request, query, hints),
+        ReadOp::Candidates(query) => return validation::candidates(view, group, request, query, hints),
         _ => {}
     }
     // The check uses the view that is read, so no collection can come between. A read of changes checks where they begin.
     let reads_snapshot =
-        !matches!(look.question, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
-    if reads_snapshot && hints.retained.is_none_or(|retained| look.timestamp < retained) {
-        history::check_snapshot(history::oldest_snapshot(view, group)?, look.timestamp)?;
+        !matches!(request.question, ReadOp::Changes(_) | ReadOp::History(HistoryQuery::Changes { .. }));
+    if reads_snapshot && hints.retained.is_none_or(|retained| request.timestamp < retained) {
+        history::check_snapshot(history::oldest_snapshot(view, group)?, request.timestamp)?;
     }
-    let moment = match hints.sees_all {
-        true => MvccReader::latest(view, group, look.timestamp),
-        false => MvccReader::new(view, group, look.timestamp)?,
+    let reader = match hints.sees_all {
+        true => MvccReader::latest(view, group, request.timestamp),
+        false => MvccReader::new(view, group, request.timestamp)?,
     };
-    let answer = ReadResponse::default();
-    let mut looking = Executor {
+    let response = ReadResponse::default();
+    let mut executor = Executor {
         view,
         group,
-        moment,
-        look,
+        reader,
+        request,
         hints,
         quota,
         is_refused: false,
-        answer,
+        response,
         bytes: 0,
         examined: 0,
         source: None,
     };
-    if look.admitted != CLOSED {
-        looking.answer.met = looking.met()?;
+    if request.admitted != CLOSED {
+        executor.response.met = executor.blocking_holders()?;
     }
-    if looking.answer.met.is_empty() {
-        looking.find()?;
+    if executor.response.met.is_empty() {
+        executor.find()?;
     }
-    Ok(looking.answer)
+    Ok(executor.response)
 }
 
 pub(super) struct Executor<'v> {
     pub(super) view: &'v dyn ReadView,
     pub(super) group: GroupId,
-    pub(super) moment: MvccReader<'v>,
-    pub(super) look: &'v ReadRequest<&'v ReadOp>,
+    pub(super) reader: MvccReader<'v>,
+    pub(super) request: &'v ReadRequest<&'v ReadOp>,
     pub(super) hints: &'v Hints,
     pub(super) quota: Quota<'v>,
     /// The quota had no room for an entity.
     pub(super) is_refused: bool,
-    pub(super) answer: ReadResponse,
+    pub(super) response: ReadResponse,
     bytes: usize,
     pub(super) examined: usize,
     /// The last source node that was checked, with its live generation: edges are sorted by source.
     source: Option<(Cid, Option<Generation>)>,
 }
 
-/// Whether to go on.
+/// Whether a scan continues.
 type Flow = std::ops::ControlFlow<()>;
 
 /// Takes one row of a scan.
-type Show<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreError>;
+type RowVisitor<'s, T> = &'s mut dyn FnMut(&mut T, &[u8], &Bytes) -> Result<(), StoreError>;
 
 impl Executor<'_> {
     fn find(&mut self) -> Result<(), StoreError> {
-        let (look, hints) = (self.look, self.hints);
+        let (request, hints) = (self.request, self.hints);
         if let Some((names, edges)) = &hints.names {
-            self.answer.names = names.clone();
+            self.response.names = names.clone();
             return edges.iter().try_for_each(|edge| self.push(0, edge, Vec::new()));
         }
-        match look.question {
+        match request.question {
             ReadOp::Nodes(nodes) => {
                 for (of, node) in (0..).zip(nodes) {
-                    let found = self.moment.node(Cid::from_digest(*node))?;
+                    let found = self.reader.node(Cid::from_digest(*node))?;
                     found.map_or(Ok(()), |found| self.add(of, &found))?;
                     if self.is_refused {
                         break;
@@ -112,7 +112,7 @@ impl Executor<'_> {
             }
             ReadOp::Edges(edges) => {
                 for (of, edge) in (0..).zip(edges) {
-                    let Some(found) = self.moment.edge(Cid::from_digest(*edge))? else { continue };
+                    let Some(found) = self.reader.edge(Cid::from_digest(*edge))? else { continue };
                     self.add_as_seen(of, &found)?;
                     if self.is_refused {
                         break;
@@ -120,7 +120,7 @@ impl Executor<'_> {
                 }
             }
             ReadOp::NodesLike(filters) => {
-                for (of, filter) in (0..).zip(filters).skip(self.begun()) {
+                for (of, filter) in (0..).zip(filters).skip(self.resume_position()) {
                     if self.lacks(of) || filter.labels.iter().any(|label| label.len() > LABEL_BYTES_MAX) {
                         continue;
                     }
@@ -154,7 +154,7 @@ impl Executor<'_> {
                 _ = self.scan(0, &prefix, &mut |this, key, row| this.edge_out(0, &[], key, row))?;
             }
             ReadOp::Record(attempt) => {
-                self.answer.record = transaction::record_of(self.view, self.group, *attempt)?;
+                self.response.record = transaction::record_of(self.view, self.group, *attempt)?;
             }
             ReadOp::Changes(query) => self.changes(*query)?,
             ReadOp::History(query) => self.history(query)?,
@@ -200,15 +200,15 @@ impl Executor<'_> {
             Some(LABELLED | VALUED) if !row.is_empty() => {
                 let node =
                     Cid::from_digest(*key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?);
-                self.moment.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
+                self.reader.seen(Stored::of_row(node, rows::node_key(self.group, node), row)?)?
             }
             Some(LABELLED | VALUED) => {
                 let identity = key.last_chunk().ok_or(StoreError::Damaged("a row of an index"))?;
-                self.moment.node(Cid::from_digest(*identity))?
+                self.reader.node(Cid::from_digest(*identity))?
             }
             _ => {
                 let identity = rows::parse_node_key(key)?;
-                self.moment.seen(Stored::of_row(identity, key.to_vec(), row)?)?
+                self.reader.seen(Stored::of_row(identity, key.to_vec(), row)?)?
             }
         };
         match found {
@@ -224,8 +224,8 @@ impl Executor<'_> {
         if !labels.is_empty() && labels.iter().all(|wanted| wanted != label) {
             return Ok(());
         }
-        let found = self.moment.seen(Stored::of_row(edge, key.to_vec(), row)?)?;
-        self.add_living_edge(of, found)
+        let found = self.reader.seen(Stored::of_row(edge, key.to_vec(), row)?)?;
+        self.add_live_edge(of, found)
     }
 
     fn edge_in(&mut self, of: u32, key: &[u8], row: &Bytes) -> Result<(), StoreError> {
@@ -233,36 +233,36 @@ impl Executor<'_> {
         let (source, _) = rows::parse_in_row(row)?;
         let key = rows::out_key(self.group, source.node, label, edge);
         let now = Stored::edge_at(edge, key, |key| self.view.get(key))?;
-        let found = now.map_or(Ok(None), |now| self.moment.seen(now))?;
-        self.add_living_edge(of, found)
+        let found = now.map_or(Ok(None), |now| self.reader.seen(now))?;
+        self.add_live_edge(of, found)
     }
 
-    fn add_living_edge(&mut self, of: u32, found: Option<Stored>) -> Result<(), StoreError> {
+    fn add_live_edge(&mut self, of: u32, found: Option<Stored>) -> Result<(), StoreError> {
         match found {
-            Some(found) if !found.head.deleted && self.source_lives(&found)? => self.add(of, &found),
+            Some(found) if !found.head.deleted && self.is_source_live(&found)? => self.add(of, &found),
             _ => Ok(()),
         }
     }
 
     /// Whether an edge's source is live, in the generation that the edge belongs to.
-    fn source_lives(&mut self, edge: &Stored) -> Result<bool, StoreError> {
+    fn is_source_live(&mut self, edge: &Stored) -> Result<bool, StoreError> {
         let (source, ..) = rows::parse_edge_key(&edge.key)?;
         let ends = edge.head.target.ok_or(StoreError::Damaged("an edge"))?;
-        let life = match self.source {
-            Some((last, life)) if last == source => life,
+        let generation = match self.source {
+            Some((last, generation)) if last == source => generation,
             _ => {
-                let life = self.moment.node(source)?.and_then(|node| node.head.living());
-                self.source = Some((source, life));
-                life
+                let generation = self.reader.node(source)?.and_then(|node| node.head.living());
+                self.source = Some((source, generation));
+                generation
             }
         };
-        Ok(life == Some(ends.source_generation))
+        Ok(generation == Some(ends.source_generation))
     }
 
     fn add_names(&mut self, stored: &Stored) -> Result<(), StoreError> {
         let (block, marks) =
             Block::decode_with_marks(&stored.block).map_err(|_| StoreError::Damaged("a block"))?;
-        let names = &mut self.answer.names;
+        let names = &mut self.response.names;
         let known = names.labels.len() + names.properties.len();
         if stored.head.target.is_some() {
             let (_, label, _) = rows::parse_edge_key(&stored.key)?;
@@ -279,7 +279,7 @@ impl Executor<'_> {
     }
 
     fn add(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
-        if matches!(self.look.question, ReadOp::Names { .. }) {
+        if matches!(self.request.question, ReadOp::Names { .. }) {
             return self.add_names(stored);
         }
         let block = if self.quota.wants_blocks { stored.block.to_vec() } else { Vec::new() };
@@ -302,7 +302,7 @@ impl Executor<'_> {
         };
         self.bytes += stored.block.len().max(block.len()) + 128;
         self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + block.len());
-        self.answer.found.push(Found {
+        self.response.found.push(Found {
             of,
             identity: *stored.identity.digest(),
             version: *stored.version().digest(),
@@ -317,10 +317,10 @@ impl Executor<'_> {
 
     /// Adds an entity, deleted or not. An edge counts as deleted with its source.
     pub(super) fn add_as_seen(&mut self, of: u32, stored: &Stored) -> Result<(), StoreError> {
-        let lives = stored.head.target.is_none() || self.source_lives(stored)?;
+        let is_live = stored.head.target.is_none() || self.is_source_live(stored)?;
         self.add(of, stored)?;
-        if let Some(found) = self.answer.found.last_mut() {
-            found.deleted |= !lives;
+        if let Some(found) = self.response.found.last_mut() {
+            found.deleted |= !is_live;
         }
         Ok(())
     }
@@ -330,17 +330,17 @@ impl Executor<'_> {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.look.until.is_none()
-            && (self.answer.found.len()
-                >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.look.limit.max(1) as usize)
+        self.request.until.is_none()
+            && (self.response.found.len()
+                >= bound!(ANSWER_ENTITIES_MAX, 2).min(self.request.limit.max(1) as usize)
                 || self.bytes >= self.quota.page_bytes
                 || self.examined >= bound!(EXAMINED_MAX, 3))
     }
 
     /// The position of the filter or node at which the request resumes.
-    fn begun(&self) -> usize {
-        let begun = self.look.after.as_deref().and_then(|after| after.first_chunk());
-        begun.map_or(0, |of| u32::from_be_bytes(*of) as usize)
+    fn resume_position(&self) -> usize {
+        let resume_position = self.request.after.as_deref().and_then(|after| after.first_chunk());
+        resume_position.map_or(0, |of| u32::from_be_bytes(*of) as usize)
     }
 
     /// Scans the edges of each node in turn.
@@ -350,7 +350,7 @@ impl Executor<'_> {
         table: u8,
         mut edge: impl FnMut(&mut Self, u32, &[u8], &Bytes) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        for (of, node) in (0..).zip(nodes).skip(self.begun()) {
+        for (of, node) in (0..).zip(nodes).skip(self.resume_position()) {
             if self.lacks(of) {
                 continue;
             }
@@ -376,8 +376,8 @@ impl Executor<'_> {
     }
 
     /// Visits the rows of a prefix, from the request's resume point, until the response is full.
-    fn scan(&mut self, of: u32, prefix: &[u8], show: Show<'_, Self>) -> Result<Flow, StoreError> {
-        self.scan_via(of, prefix, prefix, show)
+    fn scan(&mut self, of: u32, prefix: &[u8], visit: RowVisitor<'_, Self>) -> Result<Flow, StoreError> {
+        self.scan_via(of, prefix, prefix, visit)
     }
 
     /// Like [`Self::scan`], for the nodes under `source`, an index prefix with less than a page of rows. They get keys under `prefix`,
@@ -387,15 +387,15 @@ impl Executor<'_> {
         of: u32,
         prefix: &[u8],
         source: &[u8],
-        show: Show<'_, Self>,
+        visit: RowVisitor<'_, Self>,
     ) -> Result<Flow, StoreError> {
         let place = |key: &[u8]| [&of.to_be_bytes()[..], &key[KEY_PREFIX - 1..]].concat();
         let mut range = KeyRange::prefix(prefix);
-        if let Some(after) = &self.look.after {
+        if let Some(after) = &self.request.after {
             let after = after.get(4..).unwrap_or_default();
             let key = [&rows::group_prefix(self.group)[..], after].concat();
             // If the resume point is before this range, the whole range is scanned.
-            if key >= range.start && self.look.after.as_deref() >= Some(&of.to_be_bytes()[..]) {
+            if key >= range.start && self.request.after.as_deref() >= Some(&of.to_be_bytes()[..]) {
                 range = range.after(&key);
             }
         }
@@ -406,15 +406,15 @@ impl Executor<'_> {
             }
             let Page { rows: mut page, is_last } = self.page(&rows, prefix, &range)?;
             for (key, row) in &page {
-                if let Some(Until::Place(until)) = &self.look.until
+                if let Some(Until::Place(until)) = &self.request.until
                     && place(key) > *until
                 {
                     return Ok(Flow::Break(()));
                 }
                 self.examined += 1;
-                show(self, key, row)?;
+                visit(self, key, row)?;
                 if self.is_refused || self.is_full() {
-                    self.answer.resume = Some(place(key));
+                    self.response.resume = Some(place(key));
                     return Ok(Flow::Break(()));
                 }
             }

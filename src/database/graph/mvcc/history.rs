@@ -115,7 +115,7 @@ impl Executor<'_> {
             HistoryQuery::Keyed(ref key) => self.keyed(key),
             HistoryQuery::Generations(ref nodes) => self.generations(nodes),
             HistoryQuery::Earliest => {
-                self.answer.resume = Some(self.earliest()?.0.to_le_bytes().to_vec());
+                self.response.resume = Some(self.earliest()?.0.to_le_bytes().to_vec());
                 Ok(())
             }
         }
@@ -127,14 +127,14 @@ impl Executor<'_> {
         let covered = match floor {
             Some(Timestamp::ZERO) => Timestamp::ZERO,
             Some(floor) => floor.including(),
-            None => self.look.timestamp,
+            None => self.request.timestamp,
         };
         Ok(covered.max(Horizon::of(self.view, self.group)?.oldest))
     }
 
     fn versions_since(&mut self, since: Timestamp, of_edges: bool) -> Result<(), StoreError> {
-        let (view, request, earliest) = (self.view, self.look, self.earliest()?);
-        // Collection may have gone on since the previous page, and is no loss up to where that ended.
+        let (view, request, earliest) = (self.view, self.request, self.earliest()?);
+        // Collection may have advanced since the previous page, which is harmless up to that page's end.
         let reached = request.after.as_deref().and_then(changes::timestamp_of).unwrap_or_default().max(since);
         if reached < earliest && !mutant!(ReadIgnoresGcHorizon) {
             return Err(StoreError::Expired { wanted: reached.0, oldest: earliest.0 });
@@ -159,7 +159,7 @@ impl Executor<'_> {
                 let version = entity.rewound(when, block)?;
                 let is_truncated =
                     before.is_none() && version.head.version.is_some() && !is_initial_version(&version.block);
-                let before = before.map(|(_, block)| block.to_vec()).filter(|block| !super::ends_life(block));
+                let before = before.map(|(_, block)| block.to_vec()).filter(|block| !super::is_tombstone(block));
                 self.add_version(&version, before, is_truncated)?;
             }
             if self.ends_page_at(key) {
@@ -170,7 +170,7 @@ impl Executor<'_> {
     }
 
     fn versions_of(&mut self, identity: Cid) -> Result<(), StoreError> {
-        let (view, request) = (self.view, self.look);
+        let (view, request) = (self.view, self.request);
         let Some(entity) = Stored::any(view, self.group, identity)? else { return Ok(()) };
         let range = KeyRange::prefix(&rows::history_prefix(&entity.key));
         let mut history =
@@ -186,7 +186,7 @@ impl Executor<'_> {
                 }
                 None => (rows::history_key(&entity.key, entity.head.index), entity.clone()),
             };
-            if !self.moment.sees(version.head.when()) || self.is_beyond_end(&key) {
+            if !self.reader.sees(version.head.when()) || self.is_beyond_end(&key) {
                 return Ok(());
             }
             let is_truncated = std::mem::take(&mut is_first)
@@ -200,7 +200,7 @@ impl Executor<'_> {
     }
 
     fn stored_edges(&mut self, nodes: &[(Identity, u64)]) -> Result<(), StoreError> {
-        let (view, group, request) = (self.view, self.group, self.look);
+        let (view, group, request) = (self.view, self.group, self.request);
         // The first row from the last seek on. It spares the seeks for the nodes before it.
         let mut next = Vec::new();
         for (table, (node, last)) in
@@ -304,7 +304,7 @@ impl Executor<'_> {
         };
         let authorship: Result<_, StoreError> = version.head.stamp.map(authorship).transpose();
         let change = VersionChange {
-            timestamp: version.head.number,
+            timestamp: version.head.timestamp,
             index: version.head.index.0,
             before,
             after: version.block.to_vec(),
@@ -320,15 +320,15 @@ impl Executor<'_> {
     }
 
     pub(super) fn is_beyond_end(&self, key: &[u8]) -> bool {
-        matches!(&self.look.until, Some(Until::Place(last)) if key > &last[..])
+        matches!(&self.request.until, Some(Until::Place(last)) if key > &last[..])
     }
 
     /// Counts an examined row. Returns whether the response ends with it.
     pub(super) fn ends_page_at(&mut self, key: Vec<u8>) -> bool {
         self.examined += 1;
-        let has_limit = self.look.until.is_none() && self.examined >= self.look.limit as usize;
+        let has_limit = self.request.until.is_none() && self.examined >= self.request.limit as usize;
         let is_end = self.is_refused || self.is_full() || has_limit;
-        self.answer.resume = is_end.then_some(key);
+        self.response.resume = is_end.then_some(key);
         is_end
     }
 }

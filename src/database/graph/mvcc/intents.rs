@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kotoba_store::graph_store::{KeyRange, StoreError};
 use kotoba_txn::Holder;
 
-use super::{IdQuery, Identity, ReadOp, ends_life, executor::Executor, passes};
+use super::{IdQuery, Identity, ReadOp, is_tombstone, executor::Executor, passes};
 use crate::{
     Block, Cid, Kind,
     cursor::Cursor,
@@ -14,16 +14,16 @@ use crate::{
     transaction::Intent,
 };
 
-/// Intents that are examined after the first that is met. The reader finds further holders when it reads again.
+/// Intents that are examined after the first blocking one. The reader finds further holders when it retries.
 const INTENTS_AFTER_FIRST_MAX: usize = 1024;
 
 impl Executor<'_> {
     /// The keys of the intents that may affect the read, and the prefixes of further ones.
-    fn intent_places(&self, asked: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+    fn intent_places(&self, named: &NamedEntities) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let of_named =
-            |table| asked.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
+            |table| named.0.iter().map(|node| rows::key(self.group, INTENT, &[&[table], node])).collect();
         let all = |table| (Vec::new(), vec![rows::key(self.group, INTENT, &[&[table]])]);
-        match self.look.question {
+        match self.request.question {
             ReadOp::Nodes(_) | ReadOp::NumericIds(IdQuery::OfNodes(_)) => (of_named(NODE), Vec::new()),
             ReadOp::NumericIds(IdQuery::Nodes(_)) => all(NODE),
             ReadOp::NumericIds(IdQuery::OfEdges(_) | IdQuery::Edges(_)) => all(OUT),
@@ -42,33 +42,33 @@ impl Executor<'_> {
     }
 
     /// The transactions that had intents which affect the result when the reader was admitted.
-    pub(super) fn met(&self) -> Result<Vec<Holder>, StoreError> {
+    pub(super) fn blocking_holders(&self) -> Result<Vec<Holder>, StoreError> {
         let mut met = Vec::new();
         if self.hints.locked.as_ref().is_some_and(BTreeSet::is_empty) || mutant!(ReadIgnoresIntents) {
             return Ok(met);
         }
-        if let ReadOp::Changes(_) | ReadOp::History(_) = self.look.question {
-            return self.all_met();
+        if let ReadOp::Changes(_) | ReadOp::History(_) = self.request.question {
+            return self.all_blocking_holders();
         }
-        let asked = match self.look.question {
+        let named = match self.request.question {
             ReadOp::NumericIds(query) => NamedEntities(self.named_by(query)?.into_iter().collect()),
             question => NamedEntities::of(question),
         };
         let mut examine = |key: &[u8], row: &[u8]| {
             let intent = Intent::parse(row)?;
             let holder = intent.holder;
-            let counts = intent.since <= self.look.admitted.0
-                && (!mutant!(IntentAtAdmissionIgnored) || intent.since < self.look.admitted.0)
-                && !self.look.ignored.contains(&holder.attempt)
+            let counts = intent.since <= self.request.admitted.0
+                && (!mutant!(IntentAtAdmissionIgnored) || intent.since < self.request.admitted.0)
+                && !self.request.ignored.contains(&holder.attempt)
                 && !met.contains(&holder);
-            if counts && self.concerns(&asked, &key[KEY_PREFIX..], &intent)? {
+            if counts && self.concerns(&named, &key[KEY_PREFIX..], &intent)? {
                 met.push(holder);
             }
             Ok::<bool, StoreError>(!met.is_empty())
         };
         let (keys, prefixes) = match &self.hints.locked {
             Some(keys) => (keys.iter().cloned().collect(), Vec::new()),
-            None => self.intent_places(&asked),
+            None => self.intent_places(&named),
         };
         for key in &keys {
             self.view.get(key)?.map(|row| examine(key, &row)).transpose()?;
@@ -87,22 +87,22 @@ impl Executor<'_> {
         Ok(met)
     }
 
-    fn concerns(&self, asked: &NamedEntities, place: &[u8], intent: &Intent) -> Result<bool, StoreError> {
+    fn concerns(&self, named: &NamedEntities, place: &[u8], intent: &Intent) -> Result<bool, StoreError> {
         let row = [&rows::group_prefix(self.group)[..], place].concat();
         let identity = place.last_chunk().ok_or(StoreError::Damaged("an intent's key"))?;
         let is_node = place.first() == Some(&NODE);
-        Ok(match self.look.question {
-            ReadOp::Nodes(_) => is_node && asked.0.contains(identity),
-            ReadOp::Edges(_) => !is_node && asked.0.contains(identity),
+        Ok(match self.request.question {
+            ReadOp::Nodes(_) => is_node && named.0.contains(identity),
+            ReadOp::Edges(_) => !is_node && named.0.contains(identity),
             ReadOp::NumericIds(query) => {
                 is_node == (query.kind() == Kind::Node)
-                    && (asked.0.contains(identity) || query.seeks(identity, intent))
+                    && (named.0.contains(identity) || query.seeks(identity, intent))
             }
             ReadOp::NodesLike(filters) => {
                 let becomes = intent.then.as_ref().unwrap_or(&intent.block);
                 is_node
                     && (passes(becomes, filters)? && !mutant!(ScanIgnoresEnteringIntent)
-                        || match self.moment.node(Cid::from_digest(*identity))? {
+                        || match self.reader.node(Cid::from_digest(*identity))? {
                             Some(was) => !mutant!(ScanIgnoresLeavingIntent) && passes(&was.block, filters)?,
                             None => false,
                         })
@@ -113,10 +113,10 @@ impl Executor<'_> {
                     labels.is_empty() || labels.iter().any(|wanted| wanted == label)
                 }
             }
-            ReadOp::Out(_) if is_node => asked.0.contains(identity) && ends_life(&intent.block),
+            ReadOp::Out(_) if is_node => named.0.contains(identity) && is_tombstone(&intent.block),
             ReadOp::Out(_) => {
                 let (source, ..) = rows::parse_edge_key(&row)?;
-                asked.0.contains(source.digest())
+                named.0.contains(source.digest())
             }
             ReadOp::Record(_)
             | ReadOp::Conflicts(_)
@@ -134,7 +134,7 @@ impl Executor<'_> {
                         edge.and_then(|edge| edge.head.target).map(|ends| ends.node)
                     }
                 };
-                target.is_none_or(|target| asked.0.contains(target.digest()))
+                target.is_none_or(|target| named.0.contains(target.digest()))
             }
         })
     }

@@ -28,7 +28,7 @@ pub use self::{
 pub use super::index::{ValueHash, brief};
 use crate::{Block, Marks, block_contents::BlockContents, validation::ConflictQuery};
 
-/// Names an entity.
+/// The digest of an entity's identity.
 pub type Identity = [u8; 32];
 
 /// The admission index of a reader that no leader has admitted. Only a replica that is [closed](kotoba_txn::closed_timestamp) at its
@@ -85,7 +85,7 @@ pub struct Filter {
 pub struct Ends {
     /// The nodes.
     pub nodes: Vec<Identity>,
-    /// One of these labels, or any where none is named.
+    /// The accepted labels. Empty: any.
     pub labels: Vec<String>,
 }
 
@@ -195,7 +195,7 @@ pub struct Edge {
 }
 
 impl ReadResponse {
-    /// Appends the entities' ids, if there are any, behind the encoded response. A member below feature level 11 expects none.
+    /// Appends the entities' ids, if there are any, to the encoded response. A member below feature level 11 expects none.
     #[must_use]
     pub fn append_ids(&self, encoded: Vec<u8>) -> Vec<u8> {
         if self.found.iter().all(|found| found.id.is_none()) {
@@ -205,10 +205,10 @@ impl ReadResponse {
         self.found.iter().try_fold(encoded, append).expect("plain data always encodes")
     }
 
-    /// Takes the bytes behind the encoded response.
+    /// Decodes the ids that follow the encoded response.
     ///
     /// # Errors
-    /// If they have not one id for each entity.
+    /// Unless there is one id for each entity.
     pub fn with_ids(mut self, mut rest: &[u8]) -> postcard::Result<Self> {
         if !rest.is_empty() {
             for found in &mut self.found {
@@ -226,7 +226,7 @@ impl ReadResponse {
             return [0; 16];
         }
         let mut hasher = blake3::Hasher::new();
-        // Which edge has a name is no part of the result.
+        // The sample edge for a name is not part of the result.
         let found = if self.names == Names::default() { &self.found[..] } else { &[] };
         for Found { of, identity, version, deleted, .. } in found {
             let version = if mutant!(RangeValidationSkipsVersions) { identity } else { version };
@@ -244,8 +244,8 @@ impl ReadResponse {
 ///
 /// # Errors
 /// If the store fails or holds a damaged row, or the snapshot is below the horizon.
-pub fn look(view: &dyn ReadView, group: GroupId, look: &ReadRequest) -> Result<ReadResponse, StoreError> {
-    read_with(view, group, &look.borrowed(), &Hints::default(), Quota::UNLIMITED)
+pub fn look(view: &dyn ReadView, group: GroupId, request: &ReadRequest) -> Result<ReadResponse, StoreError> {
+    read_with(view, group, &request.borrowed(), &Hints::default(), Quota::UNLIMITED)
 }
 
 /// Bounds the memory of one response.
@@ -294,7 +294,7 @@ pub(crate) struct Hints {
 }
 
 /// Whether a node is deleted by this version.
-pub(super) fn ends_life(block: &[u8]) -> bool {
+pub(super) fn is_tombstone(block: &[u8]) -> bool {
     matches!(Block::outline(block), Ok(Block::Version(version)) if version.deleted)
 }
 
@@ -320,12 +320,12 @@ fn passes(block: &[u8], filters: &[Filter]) -> Result<bool, StoreError> {
         contents.for_each_property(|_| true, add).map_err(damaged)?;
     }
     // Hundreds of filters may ask for the same property.
-    let mut briefs = BTreeMap::new();
+    let mut hashes = BTreeMap::new();
     let brief_of = |name: &str| properties.get(name).and_then(|(value, kind)| brief(value, *kind));
     Ok(filters.iter().any(|Filter { equal, .. }| {
         equal
             .iter()
-            .all(|(name, wanted)| *briefs.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
+            .all(|(name, wanted)| *hashes.entry(name).or_insert_with(|| brief_of(name)) == Some(*wanted))
     }))
 }
 

@@ -24,7 +24,7 @@ pub enum IdQuery {
 }
 
 impl IdQuery {
-    /// The rows that it reads, about.
+    /// The approximate number of rows that it reads.
     #[must_use]
     pub fn rows(&self) -> usize {
         match self {
@@ -74,7 +74,7 @@ impl Executor<'_> {
                         && let Some(id) = numeric_id::allocated(self.view, &entity)?
                     {
                         self.is_refused |= !(self.quota.reserve)(size_of::<Found>() + size_of_val(&id));
-                        self.answer.found.push(Found::without_version(
+                        self.response.found.push(Found::without_version(
                             of,
                             *identity,
                             id.to_le_bytes().to_vec(),
@@ -92,7 +92,7 @@ impl Executor<'_> {
             }
             IdQuery::AnyIn(ids) => {
                 let entity = numeric_id::any_in(self.view, self.group, ids)?;
-                self.answer
+                self.response
                     .found
                     .extend(entity.map(|entity| Found::without_version(0, *entity.digest(), Vec::new())));
             }
@@ -121,7 +121,7 @@ impl Executor<'_> {
             let Some(entity) = self.latest(kind, identity)? else { continue };
             let own = numeric_id::allocated(self.view, &entity)?;
             if own.unwrap_or_else(|| numeric_id::derived(identity.digest())) == id
-                && let Some(visible) = self.moment.seen(entity)?
+                && let Some(visible) = self.reader.seen(entity)?
             {
                 self.add_as_seen(of, &visible)?;
             }

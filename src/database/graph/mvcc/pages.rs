@@ -41,7 +41,7 @@ impl Executor<'_> {
         }
         let mut nodes = BTreeSet::new();
         if rows::is_of_index(rarest) && !self.hints.sees_all && !mutant!(SeekOmitsRetiredRows) {
-            let retired = index::retired_since(rarest, self.look.timestamp);
+            let retired = index::retired_since(rarest, self.request.timestamp);
             if !self.add_nodes(&retired, bound!(RETIRED_MAX, 2), &mut nodes)? {
                 return Ok(Source::Nodes);
             }

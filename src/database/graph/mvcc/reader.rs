@@ -13,7 +13,7 @@ use crate::{
     read::{Detail, Entity, entity_of},
     rows::{self, When},
     stored::Stored,
-    transaction::first_unseen,
+    transaction::first_invisible_index,
 };
 
 /// History rows that one seek passes.
@@ -24,10 +24,10 @@ const PROBE_ROWS: usize = 8;
 pub struct MvccReader<'v> {
     view: &'v dyn ReadView,
     group: GroupId,
-    number: Timestamp,
+    timestamp: Timestamp,
     /// Versions without a timestamp of their own are visible below this log index.
-    unseen: Index,
-    /// About the log index at which the partition passed the timestamp.
+    invisible_from: Index,
+    /// The approximate log index at which the partition passed the timestamp.
     passed_at: OnceCell<Option<Index>>,
 }
 
@@ -36,23 +36,23 @@ impl<'v> MvccReader<'v> {
     ///
     /// # Errors
     /// If the store fails or holds a damaged row.
-    pub fn new(view: &'v dyn ReadView, group: GroupId, number: Timestamp) -> Result<Self, StoreError> {
+    pub fn new(view: &'v dyn ReadView, group: GroupId, timestamp: Timestamp) -> Result<Self, StoreError> {
         Ok(Self {
             view,
             group,
-            number,
-            unseen: first_unseen(view, group, number)?,
+            timestamp,
+            invisible_from: first_invisible_index(view, group, timestamp)?,
             passed_at: OnceCell::new(),
         })
     }
 
     /// The snapshot below a timestamp that the partition clock has not reached.
-    pub(crate) fn latest(view: &'v dyn ReadView, group: GroupId, number: Timestamp) -> Self {
-        Self { view, group, number, unseen: Index(u64::MAX), passed_at: OnceCell::new() }
+    pub(crate) fn latest(view: &'v dyn ReadView, group: GroupId, timestamp: Timestamp) -> Self {
+        Self { view, group, timestamp, invisible_from: Index(u64::MAX), passed_at: OnceCell::new() }
     }
 
     pub(crate) fn sees(&self, when: When) -> bool {
-        when.number.map_or(when.index < self.unseen, |own| own < self.number)
+        when.timestamp.map_or(when.index < self.invisible_from, |own| own < self.timestamp)
     }
 
     /// The visible version of a row, if there is one.
@@ -163,7 +163,7 @@ impl<'v> MvccReader<'v> {
         if let Some(index) = self.passed_at.get() {
             return Ok(*index);
         }
-        let index = changes::first_index_from(self.view, self.group, self.number)?;
+        let index = changes::first_index_from(self.view, self.group, self.timestamp)?;
         Ok(*self.passed_at.get_or_init(|| index))
     }
 }

@@ -1,4 +1,4 @@
-//! Turning rows of release 0.1 into today's.
+//! Converts rows of release 0.1 to the current layout.
 
 use bytes::Bytes;
 use kotoba_consensus::raft::{GroupId, Index};
@@ -13,20 +13,20 @@ use crate::{
     stored::{Builder, Sums, decode_storable},
 };
 
-/// Where the rows of a snapshot wait until they are known to be sound: no group has such a number.
-pub(crate) fn waiting(group: GroupId) -> GroupId {
+/// The staging group for a snapshot's rows until they are validated. No real group has this id.
+pub(crate) fn staging_group(group: GroupId) -> GroupId {
     GroupId(group.0 | 1 << 31)
 }
 
-/// A batch is written when its blocks have so many bytes, or it has so many changes.
+/// A batch is written when it reaches this many block bytes, or changes.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_CHANGES: usize = 2048;
 
-/// Hands over the rows of group `to` that follow from the old ones of group `from`, and returns their digests. Where both are
-/// the same group, what has not changed its form is left where it is.
+/// Converts the old rows of group `from` into rows of group `to`, and returns their digests. If the groups are the same, rows whose format
+/// has not changed stay in place.
 ///
 /// # Errors
-/// Where the store fails, or old rows are missing or contradict each other.
+/// If the store fails, or old rows are missing or contradict each other.
 pub(crate) fn convert(
     old: &dyn ReadView,
     from: GroupId,
@@ -85,7 +85,7 @@ pub(crate) fn convert(
     Ok(builder.sums)
 }
 
-/// The versions behind the first one, newest first.
+/// The versions after the first, newest first.
 fn versions(
     old: &dyn ReadView,
     group: GroupId,
@@ -96,7 +96,7 @@ fn versions(
     while at != identity {
         let row = old.get(&rows::key(group, VERSION, &[at.digest()]))?;
         let (index, block) = split_block_row(&row.ok_or(StoreError::Damaged("a block that is missing"))?)?;
-        // Each version came before the next one: a chain of damaged rows ends, too.
+        // Log indexes must decrease, so a damaged chain cannot loop.
         if versions.last().is_some_and(|(later, _)| index >= *later) {
             return Err(StoreError::Damaged("the order of versions"));
         }
@@ -109,10 +109,10 @@ fn versions(
     Ok(versions)
 }
 
-/// Removes what is left of old rows.
+/// Removes the remaining old rows.
 ///
 /// # Errors
-/// Where the store fails: some may be left.
+/// If the store fails. Some rows may remain.
 pub(crate) fn clear<S: GraphStore>(store: &S, group: GroupId) -> Result<(), StoreError> {
     for tables in [FIRST..=VERSION, OUT..=IN] {
         let mut is_empty = true;

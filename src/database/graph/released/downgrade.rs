@@ -1,4 +1,4 @@
-//! A partition of a later feature level as a snapshot of release 0.1, for that release's `backup`.
+//! Exports a partition of a later feature level in the snapshot format of release 0.1, for that release's `backup`.
 //!
 //! Blocks cannot be rewritten, because their CIDs name entities: one that 0.1 cannot decode prevents the export. Timestamps,
 //! transaction records and the reports in remembered outcomes are left out.
@@ -20,7 +20,7 @@ use crate::{
     outcome::encode_outcome,
     rows::{self, CLOCK, INTENT, LABELLED, LEVEL, OUTCOME, RETIRED},
     single::Report,
-    snapshot::{Export, SnapshotHeader, Unwritten},
+    snapshot::{Export, SnapshotHeader, DiscardRows},
     stored::Builder,
 };
 
@@ -80,7 +80,7 @@ impl<V: ReadView + Clone> Downgrade<V> {
             bytes += key.len() + value.len();
             if bytes < STEP_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        let moment = MvccReader::new(&self.view.0, self.group, Timestamp(self.latest.0.saturating_add(1)))?;
+        let reader = MvccReader::new(&self.view.0, self.group, Timestamp(self.latest.0.saturating_add(1)))?;
         for (key, value) in &items {
             let Some((entity, index)) = content::split_key(key) else {
                 self.builder.sums.add(row_sum(key, value));
@@ -93,10 +93,10 @@ impl<V: ReadView + Clone> Downgrade<V> {
             {
                 return Err(DowngradeError::NewerBlocks);
             }
-            if !moment.sees(item.when(index)) {
+            if !reader.sees(item.when(index)) {
                 return Err(DowngradeError::Concurrent);
             }
-            self.builder.take_row(entity, index, value, &mut Unwritten)?;
+            self.builder.take_row(entity, index, value, &mut DiscardRows)?;
         }
         self.after = items.pop().map(|(key, _)| key);
         if bytes < STEP_BYTES {

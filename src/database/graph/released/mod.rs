@@ -1,4 +1,4 @@
-//! A graph as release 0.1 has it in its stores, digests and snapshots: rows in an order of their own.
+//! The row layout of release 0.1, in its stores, digests and snapshots.
 //!
 //! At feature level 1 replicas compare and exchange these, because some of them may run that release. Its directories,
 //! backups and snapshots hold them too, and are [converted](convert).
@@ -13,7 +13,7 @@ use kotoba_consensus::raft::{GroupId, Index};
 use kotoba_store::graph_store::StoreError;
 
 pub(super) use self::{
-    convert::{clear, convert, waiting},
+    convert::{clear, convert, staging_group},
     scan::{Entities, scan},
 };
 use crate::{
@@ -34,7 +34,7 @@ const OUT: u8 = 0x20;
 /// Edges by target, label, edge.
 const IN: u8 = 0x21;
 
-/// Where that release has the rows of [`rows::OUT`] or [`rows::IN`].
+/// That release's table for [`rows::OUT`] or [`rows::IN`].
 pub(super) fn edge_table(today: u8) -> u8 {
     if today == rows::OUT { OUT } else { IN }
 }
@@ -53,7 +53,7 @@ pub(super) fn version_index(key: &[u8], row: &Bytes) -> Option<Index> {
 const FLAG_DELETED: u8 = 1;
 const FLAG_EDGE: u8 = 2;
 
-/// Keys count without their group.
+/// A placeholder: the digest ignores a key's group.
 const ANY: GroupId = GroupId(0);
 
 /// Current state of an entity.
@@ -66,7 +66,7 @@ struct Head {
 }
 
 impl Head {
-    /// That of an entity; none while it has its first version only.
+    /// Converts a head. `None` while the entity has only its first version.
     fn of(entity: &rows::Head) -> Option<Self> {
         let rows::Head { deleted, generation, version, .. } = *entity;
         version.map(|version| Self { kind: entity.kind(), deleted, generation, version })
@@ -104,7 +104,7 @@ fn kind_of(flags: u8) -> Kind {
     if flags & FLAG_EDGE == 0 { Kind::Node } else { Kind::Edge }
 }
 
-/// The row of a block, and of the log index that brought it.
+/// The row of a block, with the log index that wrote it.
 fn block_row(kind: Kind, index: Index, block: &[u8]) -> Bytes {
     let mut out = Vec::with_capacity(9 + block.len());
     out.push(flag_of(kind));
@@ -127,13 +127,13 @@ fn end_row(other: &FarEnd) -> Vec<u8> {
     out
 }
 
-/// What the rows of an entity that has just begun add to the digest.
+/// The digest contribution of a new entity's rows.
 pub(super) fn sum_of_first(entity: &Stored) -> u128 {
     let row = block_row(entity.head.kind(), entity.head.index, &entity.block);
     row_sum(&key(ANY, FIRST, &[entity.identity.digest()]), &row).wrapping_add(sum_of_ends(entity))
 }
 
-/// What the rows of an entity add since `before`, which one version ended.
+/// The digest delta of the one version since `before`.
 pub(super) fn sum_of_change(before: &rows::Head, entity: &Stored) -> u128 {
     let head_key = key(ANY, HEAD, &[entity.identity.digest()]);
     let head = |of: &rows::Head| Head::of(of).map_or(0, |head| row_sum(&head_key, &head.encode()));
@@ -147,7 +147,7 @@ pub(super) fn sum_of_change(before: &rows::Head, entity: &Stored) -> u128 {
     }
 }
 
-/// What the two ends of an edge add while it is not deleted.
+/// The digest contribution of a live edge's two adjacency rows.
 fn sum_of_ends(entity: &Stored) -> u128 {
     let Some(target) = entity.head.target else { return 0 };
     let Ok((node, label, edge)) = rows::parse_edge_key(&entity.key) else { return 0 };

@@ -1,4 +1,4 @@
-//! The rows of release 0.1 as they follow from today's.
+//! Derives the rows of release 0.1 from the current layout.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +13,7 @@ use crate::{
     stored::{Later, Stored},
 };
 
-/// Shows all rows behind a key, in order.
+/// Visits all rows after a key, in order.
 pub(crate) fn scan(
     view: &dyn ReadView,
     group: GroupId,
@@ -24,7 +24,7 @@ pub(crate) fn scan(
         return Ok(());
     }
     for table in [FIRST, HEAD, VERSION, OUT, IN] {
-        // What identifies the last row, where it was one of this table.
+        // The key suffix of the last row, if it was in this table.
         let after = match after.and_then(|after| Some((rows::table_of(after)?, &after[KEY_PREFIX..]))) {
             Some((at, _)) if at > table => continue,
             Some((at, last)) if at == table => Some(last),
@@ -42,8 +42,8 @@ pub(crate) fn scan(
     content::plain(view, group, SESSION..=u8::MAX, after, visit).map(|_| ())
 }
 
-/// The rows of one of today's tables behind what identifies a row.
-fn behind(group: GroupId, table: u8, after: Option<&[u8]>) -> KeyRange {
+/// The rows of a current table after a key suffix.
+fn range_after(group: GroupId, table: u8, after: Option<&[u8]>) -> KeyRange {
     let range = KeyRange::prefix(&rows::key(group, table, &[]));
     match after {
         Some(after) => range.after(&rows::key(group, table, &[after])),
@@ -60,9 +60,9 @@ pub(crate) struct Entities<'v> {
 }
 
 impl<'v> Entities<'v> {
-    /// Those behind an identity's digest.
+    /// Starts after an identity's digest.
     pub(crate) fn new(view: &'v dyn ReadView, group: GroupId, after: Option<&[u8]>) -> Self {
-        let cursor = |table| Cursor::new(view, behind(group, table, after));
+        let cursor = |table| Cursor::new(view, range_after(group, table, after));
         Self { view, group, nodes: cursor(rows::NODE), edges: cursor(rows::EDGE) }
     }
 
@@ -115,7 +115,7 @@ fn versions(
     after: Option<&[u8]>,
     visit: Visitor<'_>,
 ) -> Result<ControlFlow<()>, StoreError> {
-    let mut places = Cursor::new(view, behind(group, rows::VERSION, after));
+    let mut places = Cursor::new(view, range_after(group, rows::VERSION, after));
     while let Some((key, place)) = places.next()? {
         let Later { kind, index, block } = Later::at(view, group, &place)?;
         let version = rows::parse_node_key(&key)?;
@@ -145,7 +145,7 @@ fn ends(
         }
         rows::parse_in_row(row)
     };
-    view.scan(&behind(group, today, after), Order::Ascending, &mut |key, row| {
+    view.scan(&range_after(group, today, after), Order::Ascending, &mut |key, row| {
         flow = match other(row) {
             Ok((_, true)) => ControlFlow::Continue(()),
             Ok((other, false)) => {

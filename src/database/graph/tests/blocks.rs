@@ -1,4 +1,4 @@
-//! Blocks: golden bytes, and agreement with an IPLD library of others.
+//! Blocks: golden bytes, and agreement with an independent IPLD library.
 
 use ipld_core::ipld::Ipld;
 
@@ -90,7 +90,7 @@ fn what_is_not_canonical_is_refused() {
     for (bytes, fault) in cases {
         assert_eq!(decode(bytes), Err(fault), "{bytes:02x?}");
     }
-    // Lengths that a remote chose allocate nothing.
+    // An untrusted length allocates nothing.
     assert_eq!(decode(&[0x9b, 0, 0, 0xff, 0, 0, 0, 0, 0]), Err(DagCborFault::Truncated));
     assert_eq!(decode(&[0x81; 100_000]), Err(DagCborFault::TooDeep));
 }
@@ -105,7 +105,7 @@ fn alice() -> NodeBlock {
     NodeBlock { key: None, properties: canonical_properties(properties).expect("values that can be stored") }
 }
 
-/// Identities are for ever: these may never change.
+/// Identities are permanent: these may never change.
 #[test]
 fn golden_identities() {
     let node = alice().encode().expect("canonical");
@@ -172,7 +172,7 @@ fn blocks_survive_their_bytes() {
     assert_eq!(Block::decode(&bytes), Ok(Block::Version(version)));
     assert!(NodeBlock::check(&bytes).is_err());
     assert!(Block::decode(&bytes[..bytes.len() - 1]).is_err());
-    // An IPLD tool reads the block as what it is.
+    // An IPLD library decodes the same fields.
     let Ok(Ipld::Map(entries)) = serde_ipld_dagcbor::from_slice::<Ipld>(&bytes) else {
         panic!("a version block is a map");
     };

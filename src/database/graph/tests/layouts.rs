@@ -1,4 +1,4 @@
-//! Rows that release 0.1 wrote, and what follows from them.
+//! The layout of release 0.1, and its conversion.
 
 use std::ops::ControlFlow;
 
@@ -33,7 +33,7 @@ fn key_in(rows: &BTreeMap<Vec<u8>, Bytes>, table: u8) -> Vec<u8> {
 }
 
 #[test]
-fn a_graph_of_release_0_1_is_taken_over() {
+fn a_graph_of_release_0_1_is_converted() {
     let bench = busy_bench(FeatureLevel::FIRST);
     let store = old_store(&bench, |_| {});
     let machine = GraphMachine::open(&store, GROUP).unwrap();
@@ -74,7 +74,7 @@ fn a_digest_of_the_first_level_is_that_of_release_0_1() {
 }
 
 #[test]
-fn a_history_that_goes_in_a_circle_is_damaged() {
+fn a_cyclic_history_is_damaged() {
     let mut bench = Bench::new();
     let cid = bench.ok(create_node("a")).cid;
     let version = bench.ok(update_node(cid, "x", 1)).version;
@@ -94,7 +94,7 @@ fn a_history_that_goes_in_a_circle_is_damaged() {
 }
 
 #[test]
-fn a_life_that_no_version_began_is_damaged() {
+fn a_generation_that_no_version_began_is_damaged() {
     let mut bench = Bench::new();
     let receipt = bench.ok(create_node("a"));
     bench.ok(GraphOperation::DeleteNode { cid: receipt.cid });
@@ -108,7 +108,7 @@ fn a_life_that_no_version_began_is_damaged() {
     assert_eq!(GraphMachine::open(&store, GROUP).err(), Some(damaged));
 }
 
-/// What leads to an entity follows from it, and a comparison of replicas finds out where it does not.
+/// Index rows are derived from entities, and a comparison of replicas detects those that are inconsistent.
 #[test]
 fn rows_that_contradict_each_other_are_found() {
     for level in LEVELS {

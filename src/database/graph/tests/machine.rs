@@ -1,10 +1,10 @@
-//! The machine against an obvious twin, and against itself with other batches.
+//! The machine against a reference model, and against itself with other batches.
 
 use super::*;
 use crate::read::{entity, history};
 
 #[test]
-fn creating_what_lives_returns_it_unchanged() {
+fn creating_a_live_entity_returns_it_unchanged() {
     let mut bench = Bench::new();
     let first = bench.ok(create_node("a"));
     assert_eq!((first.cid, first.version, first.index), (node_cid("a"), node_cid("a"), Index(2)));
@@ -19,7 +19,7 @@ fn creating_what_lives_returns_it_unchanged() {
 }
 
 #[test]
-fn creating_what_was_deleted_begins_its_next_life() {
+fn recreating_an_entity_begins_its_next_generation() {
     let mut bench = Bench::new();
     let cid = bench.ok(create_node("a")).cid;
     bench.ok(update_node(cid, "x", 1));
@@ -37,7 +37,7 @@ fn creating_what_was_deleted_begins_its_next_life() {
 }
 
 #[test]
-fn what_is_not_there_is_a_typed_error() {
+fn a_missing_entity_is_a_typed_error() {
     let mut bench = Bench::new();
     let (a, b, missing) = (bench.ok(create_node("a")).cid, bench.ok(create_node("b")).cid, node_cid("m"));
     let edge = bench.ok(create_edge(a, "l", b, 1)).cid;
@@ -58,7 +58,7 @@ fn what_is_not_there_is_a_typed_error() {
 }
 
 #[test]
-fn an_edge_lives_only_in_the_life_of_its_target_that_it_was_created_for() {
+fn an_edge_is_live_only_in_its_targets_generation() {
     let mut bench = Bench::new();
     let (a, b) = (bench.ok(create_node("a")).cid, bench.ok(create_node("b")).cid);
     let edge = bench.ok(create_edge(a, "l", b, 2)).cid;
@@ -68,7 +68,7 @@ fn an_edge_lives_only_in_the_life_of_its_target_that_it_was_created_for() {
     }
     let first = bench.command_at(Index(200), &request("c", 7, update_edge(edge, "x", 1, 2)));
     assert!(first.is_ok());
-    // A repeat learns the first outcome, although the target is in another life now.
+    // A retry gets the first outcome, although the target is in another generation now.
     assert_eq!(bench.command_at(Index(201), &request("c", 7, update_edge(edge, "x", 1, 3))), first);
     assert!(bench.command_at(Index(202), &request("c", 8, delete_edge(edge, 2))).is_ok());
     bench.check_digest();
@@ -144,7 +144,7 @@ enum Step {
     Unset(usize),
     Delete(usize),
     Connect(usize, usize),
-    /// With the life the target is found in: the edge's own, or another.
+    /// The flag says whether the target is found in the edge's generation.
     UpdateEdge(prop::sample::Index, i64, bool),
     DeleteEdge(prop::sample::Index, bool),
 }
@@ -166,15 +166,15 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A step under a session: few ids, so that repeats and reuses happen.
+/// Steps with few request ids, so that retries and reuses happen.
 fn any_history() -> impl Strategy<Value = Vec<(u64, u64, Step)>> {
     proptest::collection::vec((0_u64..2, 0_u64..40, any_step()), 1..80)
 }
 
-/// The rules of the graph, as plainly as they can be said.
+/// A reference model of the graph.
 #[derive(Default)]
-struct Twin {
-    /// Whether an edge's target is checked where it is in this partition.
+struct Model {
+    /// Whether a target in this partition is checked.
     checks_targets: bool,
     entities: HashMap<Cid, TwinEntity>,
     /// In order of creation, as the steps name them.
@@ -187,7 +187,7 @@ struct TwinEntity {
     versions: Vec<(Cid, bool, u64, Properties)>,
 }
 
-/// An edge's source, its life, and the target's.
+/// An edge's source, and the generations of its endpoints.
 #[derive(Clone, Copy)]
 struct Ends {
     source: Cid,
@@ -201,7 +201,7 @@ impl TwinEntity {
     }
 }
 
-impl Twin {
+impl Model {
     fn operation(&self, step: &Step) -> Option<GraphOperation> {
         let details = OperationDetails::default();
         let properties = |value: &i64| properties([("x", Value::Int(*value))]);
@@ -237,7 +237,7 @@ impl Twin {
         Some(GraphOperation::new(operation, details).expect("valid"))
     }
 
-    /// The life an edge's target is found in: the one the edge was created for, or the one before.
+    /// The generation in which an edge's target is found: the edge's, or the one before.
     fn target(&self, edge: Cid, lives: bool) -> OperationDetails {
         let ends = self.entities[&edge].ends.expect("an edge has ends");
         let generation = Generation(ends.target_generation - u64::from(!lives));
@@ -245,21 +245,21 @@ impl Twin {
     }
 
     fn run(&mut self, client: u64, id: u64, operation: &GraphOperation, index: Index) -> Outcome {
-        // What tells operations apart: everything but the target's generation.
-        let mut print = request("", 0, operation.clone()).encode().to_vec();
+        // The fingerprint covers everything but the target's generation.
+        let mut fingerprint = request("", 0, operation.clone()).encode().to_vec();
         if matches!(
             operation,
             GraphOperation::CreateEdge { .. }
                 | GraphOperation::UpdateEdge { .. }
                 | GraphOperation::DeleteEdge { .. }
         ) {
-            print.truncate(print.len() - 8);
+            fingerprint.truncate(fingerprint.len() - 8);
         }
         if let Some((first, outcome)) = self.sessions.get(&(client, id)) {
-            return if *first == print { *outcome } else { Err(GraphError::RequestReused) };
+            return if *first == fingerprint { *outcome } else { Err(GraphError::RequestReused) };
         }
         let outcome = self.execute(operation).map(|(cid, version)| Receipt { cid, version, index });
-        self.sessions.insert((client, id), (print, outcome));
+        self.sessions.insert((client, id), (fingerprint, outcome));
         outcome
     }
 
@@ -363,8 +363,8 @@ impl Twin {
     }
 }
 
-fn check_entities(bench: &Bench, twin: &Twin) {
-    for (cid, expected) in &twin.entities {
+fn check_entities(bench: &Bench, model: &Model) {
+    for (cid, expected) in &model.entities {
         let found = history(&bench.store, GROUP, *cid).unwrap().expect("it exists");
         let found: Vec<_> =
             found.into_iter().map(|v| (v.version, v.deleted, v.generation.0, v.properties)).collect();
@@ -372,9 +372,9 @@ fn check_entities(bench: &Bench, twin: &Twin) {
         let entity = entity(&bench.store, GROUP, *cid).unwrap().expect("it exists");
         let (version, _, generation, properties) = expected.current();
         assert_eq!((entity.version, entity.generation.0), (*version, *generation));
-        // What a partition's store says of an edge is about its source alone.
+        // A partition checks only an edge's source.
         let target = expected.ends.map(|ends| ends.target_generation);
-        assert_eq!(entity.deleted, twin.living(*cid, target).is_err());
+        assert_eq!(entity.deleted, model.living(*cid, target).is_err());
         assert_eq!(entity.properties, *properties);
     }
 }
@@ -383,20 +383,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn the_machine_does_what_its_twin_does(
+    fn the_machine_matches_its_model(
         history in any_history(), cuts in proptest::collection::vec(1_usize..9, 1..20), level in 0..LEVELS.len(),
     ) {
         let mut bench = Bench::at_level(LEVELS[level]);
-        let mut twin = Twin { checks_targets: LEVELS[level] >= FeatureLevel::CHANGE_ROWS, ..Twin::default() };
+        let mut model = Model { checks_targets: LEVELS[level] >= FeatureLevel::CHANGE_ROWS, ..Model::default() };
         let mut entries = Vec::new();
         for (client, id, step) in history {
-            let Some(operation) = twin.operation(&step) else { continue };
+            let Some(operation) = model.operation(&step) else { continue };
             let index = bench.machine.applied().index.next();
             let command = request(&format!("client-{client}"), id, operation.clone());
-            prop_assert_eq!(bench.command(&command), twin.run(client, id, &operation, index));
+            prop_assert_eq!(bench.command(&command), model.run(client, id, &operation, index));
             entries.push((index, Term(1), command.encode()));
         }
-        check_entities(&bench, &twin);
+        check_entities(&bench, &model);
         bench.check_digest();
 
         // The same log in other batches, with restarts between them: the same rows.

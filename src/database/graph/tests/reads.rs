@@ -59,15 +59,15 @@ fn a_deleted_node_takes_its_edges_along_for_good() {
         (out, into, label, living, entity(&bench.store, GROUP, edge).unwrap().expect("it exists").deleted)
     };
     assert_eq!(visible(&bench), (0, 0, 0, 1, true));
-    // The node's next life does not bring its edges back.
+    // Re-creating the node does not revive its edges.
     bench.ok(create_node("a"));
     assert_eq!(visible(&bench), (0, 0, 0, 2, true));
     assert_eq!(living_generation(&bench.store, GROUP, a).unwrap(), Some(Generation(2)));
-    // A new edge of the new life is another edge.
+    // An edge of the new generation is another edge.
     let other = bench.ok(create_edge(a, "l", b, 1)).cid;
     assert_ne!(other, edge);
     assert_eq!(visible(&bench), (1, 1, 1, 3, true));
-    // Of the target the reader learns which life was meant.
+    // The reader gets the target's generation.
     bench.ok(GraphOperation::DeleteNode { cid: b });
     let found = out_edges(&bench.store, GROUP, a, None, &all()).unwrap().items;
     assert_eq!(found[0].ends.target_generation, Generation(1));
@@ -119,7 +119,7 @@ fn pages_cover_everything_once() {
     assert_eq!(found.iter().map(|entity| entity.cid).collect::<Vec<_>>(), [node_cid("31")]);
 }
 
-/// More entities with changes than are read at a time: each is shown as it is now, and only where it matches now.
+/// More changed entities than one read fetches: each is returned in its current version, and only if that matches.
 #[test]
 fn scans_show_changed_deleted_and_revived_entities_as_they_are() {
     let mut bench = Bench::new();
@@ -209,9 +209,9 @@ impl ReadView for Counted {
     }
 }
 
-/// A search reads what lies together, in one pass, however many entities there are.
+/// A search is one sequential scan, however many entities there are.
 #[test]
-fn a_search_looks_nothing_up_for_what_it_does_not_find() {
+fn a_search_does_no_lookups_for_rows_that_do_not_match() {
     let mut bench = Bench::at_level(FeatureLevel::CURRENT);
     let nodes: Vec<Cid> = (0..500).map(|n| bench.ok(create_node(&n.to_string())).cid).collect();
     for pair in nodes.windows(2) {
@@ -226,23 +226,23 @@ fn a_search_looks_nothing_up_for_what_it_does_not_find() {
     let found = reads(&|view| by_property(view, GROUP, "name", &name, &all()).unwrap().items.len());
     // The level is looked up, once.
     assert_eq!(found, (1, 1, 2));
-    // Which lives have ended is read beside the edges.
+    // The ended generations are scanned alongside the edges.
     let found = reads(&|view| read::living_of_kind(view, GROUP, None, &all()).unwrap().items.len());
     assert_eq!(found, (999, 1, 3));
-    // As many for a node with many edges as for one with one.
+    // The count does not depend on the node's degree.
     let of_node = |view: &Counted| out_edges(view, GROUP, nodes[7], None, &all()).unwrap().items.len();
     assert_eq!(reads(&of_node), (1, 1, 1));
 }
 
 #[test]
-fn many_lives_are_not_looked_up_while_few_have_ended() {
+fn liveness_checks_need_no_lookups_while_few_nodes_were_deleted() {
     let mut bench = Bench::at_level(FeatureLevel::CURRENT);
     let nodes: Vec<Cid> = (0..100).map(|n| bench.ok(create_node(&n.to_string())).cid).collect();
     let wanted: Vec<_> = nodes.iter().step_by(5).flat_map(|&node| [(node, 1), (node, 2)]).collect();
     for (ended, &cid) in nodes.iter().enumerate() {
         let view = Counted { store: bench.store.clone(), ..Counted::default() };
         let goes_on =
-            |&(node, life)| living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(life)));
+            |&(node, generation)| living_generation(&bench.store, GROUP, node) == Ok(Some(Generation(generation)));
         let expected: Vec<_> = wanted.iter().map(goes_on).collect();
         assert_eq!(read::which_live(&view, GROUP, &wanted).unwrap(), expected);
         assert_eq!((view.scans.get(), view.gets.get()), (1, if ended <= wanted.len() { 0 } else { 40 }));
@@ -253,7 +253,7 @@ fn many_lives_are_not_looked_up_while_few_have_ended() {
     }
 }
 
-/// What is deleted counts as examined and is not looked up: a page ends in time, however little it finds.
+/// Deleted rows count as examined and need no lookup, so a page ends in time however little it finds.
 #[test]
 fn many_deletions_give_empty_pages_that_go_on() {
     let mut bench = Bench::at_level(FeatureLevel::CURRENT);

@@ -130,9 +130,9 @@ fn seek(equal: &[(&str, i64)]) -> ReadRequest {
     let equal =
         equal.iter().map(|&(name, value)| (name.to_owned(), brief(&Value::Int(value), None).unwrap()));
     let question = ReadOp::NodesLike(vec![Filter { labels: vec!["L".to_owned()], equal: equal.collect() }]);
-    let (number, admitted) = (Timestamp(9), Index(u64::MAX));
+    let (timestamp, admitted) = (Timestamp(9), Index(u64::MAX));
     ReadRequest {
-        timestamp: number,
+        timestamp,
         admitted,
         question,
         after: None,

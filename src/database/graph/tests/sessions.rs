@@ -1,4 +1,4 @@
-//! Exactly once, within bounds.
+//! Exactly-once execution, and the bounds on sessions.
 
 use kotoba_base::limits::SESSION_OUTCOMES_MAX;
 use kotoba_store::graph_store::{Batch, GraphStore as _};
@@ -18,7 +18,7 @@ fn acked(id: u64, acked_below: u64, operation: GraphOperation) -> Command {
 }
 
 #[test]
-fn a_repeat_gets_the_first_outcome_and_changes_nothing() {
+fn a_retry_gets_the_first_outcome_and_changes_nothing() {
     let mut bench = Bench::new();
     let cid = bench.ok(create_node("a")).cid;
     let update = request("c", 9, update_node(cid, "x", 1));
@@ -30,7 +30,7 @@ fn a_repeat_gets_the_first_outcome_and_changes_nothing() {
     // The same id for another operation is refused, and the first outcome stays.
     assert_eq!(bench.command(&request("c", 9, update_node(cid, "x", 2))), Err(GraphError::RequestReused));
     assert_eq!(bench.command(&update), first);
-    // So does it over a restart.
+    // The outcome also survives a restart.
     bench.machine = GraphMachine::open(&bench.store, GROUP).unwrap();
     assert_eq!(bench.command(&update), first);
     bench.check_digest();
@@ -48,7 +48,7 @@ fn a_refusal_is_remembered_too() {
 }
 
 #[test]
-fn a_repeat_through_a_coordinator_that_read_a_later_target_is_the_same_request() {
+fn a_retry_with_a_later_target_generation_is_the_same_request() {
     let mut bench = Bench::new();
     let (a, b) = (bench.ok(create_node("a")).cid, bench.ok(create_node("b")).cid);
     let first = bench.command(&request("c", 1, create_edge(a, "l", b, 1)));
@@ -122,7 +122,7 @@ fn idle_sessions_end_and_their_ids_stay_refused() {
     let old = request("idle", 5, update_node(cid, "x", 1));
     assert!(bench.command(&old).is_ok());
     let later = Index(IDLE_ENTRIES + 100);
-    // Another client's entry, long after, sweeps.
+    // A much later entry of another client triggers the sweep.
     assert!(bench.command_at(later, &request("busy", 1, update_node(cid, "y", 1))).is_ok());
     let outcomes = rows_of(&bench.store).into_keys().filter(|key| key[4] == rows::OUTCOME).count();
     assert_eq!(outcomes, 1, "only the new request's outcome is left");

@@ -53,14 +53,14 @@ fn import_and_compare(level: FeatureLevel) {
     let machine = GraphMachine::open(&other.store, GROUP).unwrap();
     assert_eq!(machine.digest(), bench.machine.digest());
     assert_eq!(full_digest(&other.store, GROUP).unwrap().0, machine.digest());
-    // Sessions came along: a repeat is a repeat.
+    // The snapshot includes the sessions, so a retry is recognized.
     other.machine = machine;
     let again = other.command(&request("test", 1, create_node("0"))).unwrap();
     assert_eq!(again.index, Index(2));
 }
 
 #[test]
-fn a_view_exports_the_moment_it_was_taken() {
+fn a_view_exports_the_state_when_it_was_taken() {
     for level in LEVELS {
         let mut bench = busy_bench(level);
         let expected = stream(&bench);
@@ -99,7 +99,7 @@ fn damage_a_stream(level: FeatureLevel) {
     assert_eq!(rows_of(&other.store), before);
 }
 
-/// A sender that says a row twice, with every checksum right, would have it counted twice.
+/// A duplicate row with valid checksums would count twice in the digest.
 #[test]
 fn rows_out_of_order_are_refused() {
     let mut bench = Bench::new();
@@ -138,7 +138,7 @@ fn interrupt_an_import(level: FeatureLevel) {
             Err(other) => panic!("{other}"),
         }
         if let Some(applied) = applied(&other.store, GROUP).unwrap() {
-            // What comes in rows of release 0.1 waits beside the old state, which is whole.
+            // Rows of release 0.1 are staged, so the old state is intact.
             assert!(commits == 0 || level == FeatureLevel::FIRST);
             assert_eq!(applied.digest, full_digest(&other.store, GROUP).unwrap().0);
         } else {
@@ -163,7 +163,7 @@ fn a_failed_commit_leaves_the_batch_out() {
     let entries: [(Index, Term, &[u8]); 1] = [(Index(3), Term(1), &command)];
     assert!(bench.machine.apply_batch(&failing, &entries).is_err());
     assert_eq!(rows_of(&bench.store), before);
-    // Opened again, it does what it was asked.
+    // After reopening, the machine applies the entry.
     bench.machine = GraphMachine::open(&bench.store, GROUP).unwrap();
     assert!(matches!(bench.apply(&entries)[..], [(Index(3), Effect::Operation(Ok(_)))]));
 }

@@ -46,10 +46,10 @@ impl Partition {
         self.again(self.requests, entry).expect("a new request")
     }
 
-    /// The property `x` of a node at a number.
-    fn seen(&self, node: Cid, number: u64) -> Option<Value> {
-        let moment = MvccReader::new(&self.bench.store, GROUP, Timestamp(number)).unwrap();
-        let entity = moment.entity(node).unwrap().filter(|entity| !entity.deleted)?;
+    /// The property `x` of a node at a timestamp.
+    fn seen(&self, node: Cid, timestamp: u64) -> Option<Value> {
+        let reader = MvccReader::new(&self.bench.store, GROUP, Timestamp(timestamp)).unwrap();
+        let entity = reader.entity(node).unwrap().filter(|entity| !entity.deleted)?;
         Some(entity.properties.get("x").cloned().unwrap_or(Value::Null))
     }
 }
@@ -77,7 +77,7 @@ fn first(name: &str) -> (Cid, Write) {
 }
 
 #[test]
-fn readers_see_what_was_written_below_their_number() {
+fn readers_see_the_versions_below_their_timestamp() {
     let mut partition = Partition::new();
     let (node, create) = first("a");
     assert_eq!(
@@ -96,7 +96,7 @@ fn readers_see_what_was_written_below_their_number() {
     assert_eq!(partition.enter(&lock), Done::Locked);
     partition.enter(&Entry::Advance(Timestamp(12)));
     partition.enter(&Entry::Finish { attempt: attempt(6), decision: Some(Timestamp(9)) });
-    let seen = [0, 1, 5, 6, 9, 10, 13].map(|number| partition.seen(node, number));
+    let seen = [0, 1, 5, 6, 9, 10, 13].map(|timestamp| partition.seen(node, timestamp));
     let [none, x1, x2] = [Value::Null, Value::Int(1), Value::Int(2)].map(Some);
     assert_eq!(seen, [None, none.clone(), none, x1.clone(), x1, x2.clone(), x2]);
 }
@@ -120,7 +120,7 @@ fn a_replica_is_complete_up_to_its_clock_or_its_oldest_lock() {
 }
 
 #[test]
-fn a_locked_row_waits_for_its_home() {
+fn a_locked_row_waits_for_its_primary() {
     let mut partition = Partition::new();
     let (node, create) = first("a");
     let lock = Entry::Lock { holder: holder(3, HERE), writes: vec![create.clone()] };
@@ -172,7 +172,7 @@ fn operations_of_clients_wait_for_a_node_that_is_being_created() {
 }
 
 #[test]
-fn a_single_read_meets_the_locks_that_concern_it() {
+fn a_single_read_reports_the_locks_that_affect_it() {
     use crate::transaction::{ReadScope, holders_of};
     let mut partition = Partition::new();
     let [changed, deleted] = ["a", "b"].map(|name| partition.bench.ok(create_node(name)).cid);
@@ -202,8 +202,8 @@ fn a_single_read_meets_the_locks_that_concern_it() {
 }
 
 #[test]
-fn a_replica_that_restarts_behind_a_request_at_a_locked_row_stays_like_the_others() {
-    // One client's session begins with that request, the other one's forgets an outcome by it.
+fn a_replica_that_restarts_after_a_request_at_a_locked_row_does_not_diverge() {
+    // That request creates one client's session, and drops an outcome of the other's.
     for client in ["newcomer", "coordinator"] {
         let [running, restarted] = [false, true].map(|restarts| {
             let mut partition = Partition::new();
@@ -243,7 +243,7 @@ fn a_transaction_within_a_partition_needs_what_it_read() {
 }
 
 #[test]
-fn snapshots_carry_locks_and_numbers() {
+fn snapshots_carry_locks_and_timestamps() {
     let mut partition = Partition::new();
     let (node, create) = first("a");
     partition.enter(&Entry::Lock { holder: holder(3, ELSEWHERE), writes: vec![create] });
@@ -263,7 +263,7 @@ fn snapshots_carry_locks_and_numbers() {
         partition.enter(&Entry::Write { write: next(node, node, 2), after: Timestamp(0) }),
         Done::Met(holder(8, HERE))
     );
-    assert_eq!([5, 6].map(|number| partition.seen(node, number)), [None, Some(Value::Null)]);
+    assert_eq!([5, 6].map(|timestamp| partition.seen(node, timestamp)), [None, Some(Value::Null)]);
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn below_their_level_such_entries_are_malformed() {
         let malformed = Effect::Operation(Err(GraphError::Malformed));
         assert_eq!(bench.apply(&[(Index(2), Term(1), &entry)]), [(Index(2), malformed)]);
     }
-    // And so is one whose block is not that of its place.
+    // An entry whose block does not match its row is malformed too.
     let (_, mut write) = first("a");
     write.place = RowKey::node(first("b").0);
     let entry = entry_bytes("c", RequestId(1), RequestId(0), &Entry::Write { write, after: Timestamp(0) });

@@ -1,4 +1,4 @@
-//! A watched store beside plain looks at its rows, through random histories.
+//! Compares a caching store with uncached reads, through random histories.
 
 use std::collections::BTreeSet;
 
@@ -54,10 +54,10 @@ impl History {
         Self { store: CachingStore::new(store), machine, locked: Vec::new() }
     }
 
-    fn asking(&self, question: &ReadOp, number: u64) -> ReadRequest {
-        let (number, admitted) = (Timestamp(number), self.machine.applied().index);
+    fn request(&self, question: &ReadOp, timestamp: u64) -> ReadRequest {
+        let (timestamp, admitted) = (Timestamp(timestamp), self.machine.applied().index);
         ReadRequest {
-            timestamp: number,
+            timestamp,
             admitted,
             question: question.clone(),
             after: None,
@@ -67,20 +67,20 @@ impl History {
         }
     }
 
-    fn plain(&self, question: &ReadOp, number: u64) -> ReadResponse {
-        look(&self.store.view(), GROUP, &self.asking(question, number)).unwrap()
+    fn plain(&self, question: &ReadOp, timestamp: u64) -> ReadResponse {
+        look(&self.store.view(), GROUP, &self.request(question, timestamp)).unwrap()
     }
 
     /// Creates, changes, deletes or revives node `a`, or its edge to `b`.
     fn write(&self, is_edge: bool, a: u8, b: u8, x: u8) -> Write {
         let [source, target] = [a, b].map(|node| Cid::of(&first(node)));
-        let (label, life) = (format!("E{b}"), Generation::FIRST);
+        let (label, generation) = (format!("E{b}"), Generation::FIRST);
         let edge = EdgeBlock {
             label,
             source,
             target,
-            source_generation: life,
-            target_generation: life,
+            source_generation: generation,
+            target_generation: generation,
             properties: Properties::new(),
         };
         let is_edge = is_edge && read::entity(&self.store, GROUP, source).unwrap().is_some();
@@ -105,11 +105,11 @@ impl History {
         }
     }
 
-    fn step(&mut self, number: u64, what: u8, write: Write) {
-        let at = Timestamp(number);
+    fn step(&mut self, timestamp: u64, what: u8, write: Write) {
+        let at = Timestamp(timestamp);
         let entry = match (what, self.locked.first().copied()) {
             (0, _) => {
-                let attempt = Attempt { age: at, coordinator: 1, number };
+                let attempt = Attempt { age: at, coordinator: 1, number: timestamp };
                 self.locked.push(attempt);
                 Entry::Lock { holder: Holder { attempt, primary: GroupId(8) }, writes: vec![write] }
             }
@@ -118,7 +118,7 @@ impl History {
             }
             _ => Entry::Write { write, after: at },
         };
-        let payload = entry_bytes("coordinator", RequestId(number), RequestId(0), &entry);
+        let payload = entry_bytes("coordinator", RequestId(timestamp), RequestId(0), &entry);
         self.machine
             .apply_batch(&self.store, &[(self.machine.applied().index.next(), Term(1), &payload)])
             .unwrap();
@@ -129,31 +129,31 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn a_watch_changes_no_answer(
+    fn a_watch_changes_no_response(
         steps in proptest::collection::vec((0..5_u8, any::<bool>(), 0..NODES, 0..NODES, 0..=NODES), 30),
         unwatched in 0..15_u64,
         level in proptest::sample::select(vec![FeatureLevel::TRANSACTIONS, FeatureLevel::CURRENT]),
     ) {
         let (mut history, questions) = (History::at_level(level), questions());
-        for (number, (what, is_edge, a, b, x)) in (1..).zip(steps) {
-            let before: Vec<_> = questions.iter().map(|question| history.plain(question, number)).collect();
+        for (timestamp, (what, is_edge, a, b, x)) in (1..).zip(steps) {
+            let before: Vec<_> = questions.iter().map(|question| history.plain(question, timestamp)).collect();
             let was_locked = !left_of(&history.store, GROUP).unwrap().1.is_empty();
-            history.step(number, what, history.write(is_edge, a, b, x));
-            if number <= unwatched {
+            history.step(timestamp, what, history.write(is_edge, a, b, x));
+            if timestamp <= unwatched {
                 continue;
             }
             let table = CachedTable::ALL[usize::from(x)];
-            if number % 4 == 0 && history.store.cached_bytes(GROUP, table).is_none() {
+            if timestamp % 4 == 0 && history.store.cached_bytes(GROUP, table).is_none() {
                 prop_assert!(matches!(history.store.cache(GROUP, table, 1 << 20), Ok(CacheLoad::Done(_))));
             }
-            let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(number)).unwrap();
+            let is_unchanged = history.store.is_unchanged(GROUP, Timestamp(timestamp)).unwrap();
             prop_assert_eq!(history.store.left(GROUP), left_of(&history.store, GROUP));
-            prop_assert!(is_unchanged || history.machine.clock().0 >= number || !history.store.left(GROUP).unwrap().1.is_empty());
+            prop_assert!(is_unchanged || history.machine.clock().0 >= timestamp || !history.store.left(GROUP).unwrap().1.is_empty());
             for (question, before) in questions.iter().zip(before) {
-                for reader in [number + 1, number / 2] {
+                for reader in [timestamp + 1, timestamp / 2] {
                     let plain = history.plain(question, reader);
                     prop_assert!(!history.store.finds_nothing(GROUP, question, Timestamp(u64::MAX)) || plain == ReadResponse::default());
-                    let mut cached = history.store.look(GROUP, &history.asking(question, reader).borrowed(), Quota::UNLIMITED).unwrap();
+                    let mut cached = history.store.look(GROUP, &history.request(question, reader).borrowed(), Quota::UNLIMITED).unwrap();
                     if matches!(question, ReadOp::Names { of_edges: true }) {
                         // Any edge with a name may stand for it.
                         for response in [&cached, &plain] {
@@ -164,7 +164,7 @@ proptest! {
                     }
                     prop_assert_eq!(cached, plain);
                 }
-                prop_assert!(!is_unchanged || was_locked || history.plain(question, number + 1) == before);
+                prop_assert!(!is_unchanged || was_locked || history.plain(question, timestamp + 1) == before);
             }
         }
     }
@@ -175,9 +175,9 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     let mut history = History::at_level(FeatureLevel::CURRENT);
     let labelled = ReadOp::NodesLike(vec![Filter { labels: vec!["L1".to_owned()], equal: Vec::new() }]);
     let questions = [having(1), labelled];
-    let found = |history: &History, question, number| {
+    let found = |history: &History, question, timestamp| {
         let (mut request, mut found) =
-            (ReadRequest { limit: 2, ..history.asking(question, number) }, Vec::new());
+            (ReadRequest { limit: 2, ..history.request(question, timestamp) }, Vec::new());
         loop {
             let page = history.store.look(GROUP, &request.borrowed(), Quota::UNLIMITED).unwrap();
             found.extend(page.found);
@@ -189,19 +189,19 @@ fn former_holders_leave_the_live_index_and_older_readers_still_find_them() {
     };
     // Seven nodes get the value, lose it, get it again and are deleted. The watch begins only after that.
     let mut expected = Vec::new();
-    for (number, (x, node)) in
+    for (timestamp, (x, node)) in
         (1..).zip([0, 1, 2, 1, NODES].into_iter().flat_map(|x| (0..7).map(move |node| (x, node))))
     {
-        history.step(number * Timestamp::STRIDE, 3, history.write(false, node, 0, x));
-        let number = history.machine.clock().0 + 1;
-        expected.push((number, history.plain(&questions[0], number).found));
+        history.step(timestamp * Timestamp::STRIDE, 3, history.write(false, node, 0, x));
+        let timestamp = history.machine.clock().0 + 1;
+        expected.push((timestamp, history.plain(&questions[0], timestamp).found));
     }
     assert_eq!(expected.iter().map(|(_, found)| found.len()).max(), Some(7));
     assert!(!rows_of(&history.store).keys().any(|key| crate::rows::is_of_index(key)));
-    for (number, expected) in expected.iter().rev() {
+    for (timestamp, expected) in expected.iter().rev() {
         questions
             .iter()
-            .for_each(|question| assert_eq!(found(&history, question, *number), *expected, "at {number}"));
+            .for_each(|question| assert_eq!(found(&history, question, *timestamp), *expected, "at {timestamp}"));
     }
 }
 
@@ -211,15 +211,15 @@ fn what_a_partition_lacks_is_known_until_it_comes_or_the_replica_ends() {
     let lacks = |history: &History| {
         [1, 2].map(|x| history.store.finds_nothing(GROUP, &having(x), Timestamp(u64::MAX)))
     };
-    history.store.look(GROUP, &history.asking(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
+    history.store.look(GROUP, &history.request(&having(0), 1).borrowed(), Quota::UNLIMITED).unwrap();
     assert_eq!(lacks(&history), [true, true]);
-    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    (1..=2).for_each(|timestamp| history.step(timestamp, 3, history.write(false, 0, 0, 1)));
     assert_eq!(lacks(&history), [false, true]);
     assert_eq!(history.store.left(GROUP), Ok(Left::default()));
     history.store.end_group(GROUP).unwrap();
     assert!(history.store.left(GROUP).is_err());
     assert_eq!(lacks(&history), [false, false]);
-    assert!(history.store.look(GROUP, &history.asking(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());
+    assert!(history.store.look(GROUP, &history.request(&having(2), 3).borrowed(), Quota::UNLIMITED).is_err());
 }
 
 #[test]
@@ -228,14 +228,14 @@ fn a_seek_finds_a_second_node_with_a_value_that_only_one_had() {
     let found = |history: &History, at| {
         history
             .store
-            .look(GROUP, &history.asking(&having(1), at).borrowed(), Quota::UNLIMITED)
+            .look(GROUP, &history.request(&having(1), at).borrowed(), Quota::UNLIMITED)
             .unwrap()
             .found
             .len()
     };
-    (1..=2).for_each(|number| history.step(number, 3, history.write(false, 0, 0, 1)));
+    (1..=2).for_each(|timestamp| history.step(timestamp, 3, history.write(false, 0, 0, 1)));
     assert_eq!([found(&history, 3), found(&history, 3)], [1, 1]);
-    (3..=4).for_each(|number| history.step(number, 3, history.write(false, 1, 0, 1)));
+    (3..=4).for_each(|timestamp| history.step(timestamp, 3, history.write(false, 1, 0, 1)));
     assert_eq!(found(&history, 5), 2);
 }
 

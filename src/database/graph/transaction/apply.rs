@@ -25,7 +25,7 @@ pub(crate) const HELD_AT_ONCE: usize = 256;
 const COPIED_LOCKS_MAX: usize = 1024;
 /// Intents whose hashes a partition keeps in memory.
 const INTENT_HASHES_MAX: usize = 16_384;
-/// The rows that a write touches, about.
+/// The approximate number of rows that a write touches.
 const ROWS_PER_LOCK: usize = 3;
 const ROWS_PER_VERSION: usize = 10;
 
@@ -96,7 +96,7 @@ impl Applying<'_> {
         }
         // An entity has one version per log index, so a first version that is followed at once takes the index before.
         let first = match write.then {
-            Some(_) => When { index: Index(self.index.0 - 1), number: Some(at), stamp },
+            Some(_) => When { index: Index(self.index.0 - 1), timestamp: Some(at), stamp },
             None => when,
         };
         let (group, block) = (self.group, Bytes::from(write.block));
@@ -104,7 +104,7 @@ impl Applying<'_> {
         match (Block::outline(&block), self.current(&write.place)?) {
             (Ok(Block::Version(next)), Some(mut current)) => {
                 if next.deleted {
-                    self.living.remove(next.identity);
+                    self.live_nodes.remove(next.identity);
                 }
                 self.log_change(current.identity, current.head.kind(), when, Some(current.head.index));
                 let next = Next {

@@ -95,7 +95,7 @@ pub(crate) fn decode(
     is_sound.then(|| (Some(Request::new(client_id, request_id, acked_below, fingerprint(body))), entry))
 }
 
-/// Tells a retry of an entry from another one under the same request id.
+/// Distinguishes a retry from another entry with the same request id.
 pub(crate) fn fingerprint(body: &[u8]) -> Fingerprint {
     *blake3::hash(body).as_bytes().first_chunk().expect("a hash has 32 bytes")
 }

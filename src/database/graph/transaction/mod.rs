@@ -3,7 +3,7 @@
 //! A transaction's writes are the new blocks of its entities. They are stored as intents until the primary has decided,
 //! and become versions then, at the commit timestamp.
 //!
-//! | table | key behind it | value |
+//! | table | key suffix | value |
 //! |---|---|---|
 //! | `32` clock | log index | the clock from that entry on. From feature level 9 the last row is overwritten |
 //! | `33` intent | the entity's row | the holder, the log index of the lock, and the new blocks |
@@ -118,7 +118,7 @@ impl Write {
     #[doc(hidden)]
     #[must_use]
     pub fn is_deletion(&self) -> bool {
-        crate::mvcc::ends_life(&self.block)
+        crate::mvcc::is_tombstone(&self.block)
     }
 
     /// What [`Write::size`] counts beside the blocks.
@@ -133,7 +133,7 @@ impl Write {
     /// Whether the write deletes a node.
     #[must_use]
     pub fn deletes_node(&self) -> bool {
-        !self.place.is_of_edge() && super::mvcc::ends_life(self.then.as_ref().unwrap_or(&self.block))
+        !self.place.is_of_edge() && super::mvcc::is_tombstone(self.then.as_ref().unwrap_or(&self.block))
     }
 }
 
@@ -213,19 +213,19 @@ fn parse_attempt(key: &[u8]) -> Option<Attempt> {
 }
 
 /// The first log index whose versions are invisible at this timestamp, unless they have a timestamp of their own.
-pub(super) fn first_unseen(
+pub(super) fn first_invisible_index(
     view: &dyn ReadView,
     group: GroupId,
-    number: Timestamp,
+    timestamp: Timestamp,
 ) -> Result<Index, StoreError> {
-    if number == Timestamp::ZERO {
+    if timestamp == Timestamp::ZERO {
         return Ok(Index::ZERO);
     }
     let (mut first, mut failure) = (Index(u64::MAX), None);
     view.scan(&KeyRange::prefix(&rows::key(group, CLOCK, &[])), Order::Descending, &mut |key, row| {
         let index = key.last_chunk().map(|index| Index(u64::from_be_bytes(*index)));
         match (parse_clock(row), index) {
-            (Ok(clock), _) if clock < number || mutant!(ReadSeesEqualTimestamp) && clock == number => {
+            (Ok(clock), _) if clock < timestamp || mutant!(ReadSeesEqualTimestamp) && clock == timestamp => {
                 return std::ops::ControlFlow::Break(());
             }
             (Ok(_), Some(index)) => first = index,

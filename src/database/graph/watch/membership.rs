@@ -31,7 +31,7 @@ struct MembershipFilter {
     /// The key prefix of the covered rows. A hash follows it.
     prefix: Vec<u8>,
     /// The fingerprints. `None`: there were too many.
-    prints: Option<HashSet<u32>>,
+    fingerprints: Option<HashSet<u32>>,
     /// The node of each fingerprint, if it has only one. `None`: there were too many, or the subject is not a property.
     nodes: Option<HashMap<u32, Option<Identity>>>,
     unread: Option<KeyRange>,
@@ -45,7 +45,7 @@ pub(super) struct PendingScan {
     range: KeyRange,
 }
 
-/// The first rows of an [`PendingScan`] range, once read.
+/// The first rows of a [`PendingScan`] range, once read.
 #[derive(Debug)]
 pub(super) struct ScannedRows {
     place: usize,
@@ -60,25 +60,25 @@ enum Subject<'q> {
     Property(&'q str),
 }
 
-fn print(hash: &[u8]) -> u32 {
-    hash.first_chunk().map_or(0, |print| u32::from_le_bytes(*print))
+fn fingerprint(hash: &[u8]) -> u32 {
+    hash.first_chunk().map_or(0, |fingerprint| u32::from_le_bytes(*fingerprint))
 }
 
 /// The fingerprint of an index row, and the identity that its key ends with.
 fn row(key: &[u8], prefix_bytes: usize) -> (u32, Identity) {
-    (print(&key[prefix_bytes..]), key.last_chunk().copied().unwrap_or_default())
+    (fingerprint(&key[prefix_bytes..]), key.last_chunk().copied().unwrap_or_default())
 }
 
 /// The values of a filter that there are index rows for.
 fn values(filter: &Filter) -> impl Iterator<Item = (Subject<'_>, u32)> {
     let indexed =
         filter.equal.iter().filter(|(name, _)| !filter.labels.is_empty() && name.len() <= LABEL_BYTES_MAX);
-    indexed.map(|(name, value)| (Subject::Property(name), print(value)))
+    indexed.map(|(name, value)| (Subject::Property(name), fingerprint(value)))
 }
 
 /// The membership filters that would help a read operation. Its node filters are nearly always alike.
-fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
-    match question {
+fn subjects(operation: &ReadOp) -> Vec<Subject<'_>> {
+    match operation {
         ReadOp::In(_) => vec![Subject::Targets],
         ReadOp::NodesLike(filters) => filters
             .first()
@@ -93,8 +93,8 @@ fn subjects(question: &ReadOp) -> Vec<Subject<'_>> {
 
 impl MembershipFilters {
     /// Starts the membership filters that would help. No batch may be in progress.
-    pub(super) fn begin_for(&mut self, group: GroupId, question: &ReadOp) {
-        for subject in subjects(question) {
+    pub(super) fn begin_for(&mut self, group: GroupId, operation: &ReadOp) {
+        for subject in subjects(operation) {
             if self.place(subject).is_none() && self.0.len() < bound!(MEMBERSHIP_FILTERS_MAX) {
                 let prefix = match subject {
                     Subject::Targets => rows::key(group, IN, &[]),
@@ -102,16 +102,16 @@ impl MembershipFilters {
                 };
                 let unread = Some(KeyRange::prefix(&prefix));
                 let nodes = matches!(subject, Subject::Property(_)).then(HashMap::default);
-                self.0.push(MembershipFilter { prefix, prints: Some(HashSet::default()), nodes, unread });
+                self.0.push(MembershipFilter { prefix, fingerprints: Some(HashSet::default()), nodes, unread });
             }
         }
     }
 
     /// For each filter or node of a read operation, whether it certainly has no rows.
-    pub(super) fn lacking(&self, question: &ReadOp) -> Vec<bool> {
-        match question {
+    pub(super) fn lacking(&self, operation: &ReadOp) -> Vec<bool> {
+        match operation {
             ReadOp::In(ends) => {
-                ends.nodes.iter().map(|node| self.lack(Subject::Targets, print(node))).collect()
+                ends.nodes.iter().map(|node| self.lack(Subject::Targets, fingerprint(node))).collect()
             }
             ReadOp::NodesLike(filters) => filters.iter().map(|filter| self.lack_like(filter)).collect(),
             _ => Vec::new(),
@@ -119,9 +119,9 @@ impl MembershipFilters {
     }
 
     /// Whether all filters or nodes of a read operation certainly have no rows.
-    pub(super) fn lack_all(&self, question: &ReadOp) -> bool {
-        match question {
-            ReadOp::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, print(node))),
+    pub(super) fn lack_all(&self, operation: &ReadOp) -> bool {
+        match operation {
+            ReadOp::In(ends) => ends.nodes.iter().all(|node| self.lack(Subject::Targets, fingerprint(node))),
             ReadOp::NodesLike(filters) => filters.iter().all(|filter| self.lack_like(filter)),
             _ => false,
         }
@@ -129,20 +129,20 @@ impl MembershipFilters {
 
     /// The only node that has ever had one of a filter's values, where that is known.
     pub(super) fn only(&self, filter: &Filter) -> Option<Identity> {
-        values(filter).find_map(|(subject, print)| *self.whole(subject)?.nodes.as_ref()?.get(&print)?)
+        values(filter).find_map(|(subject, fingerprint)| *self.whole(subject)?.nodes.as_ref()?.get(&fingerprint)?)
     }
 
     /// Whether an operation would add rows to a membership filter.
-    pub(super) fn would_read(&self, question: &ReadOp) -> bool {
+    pub(super) fn would_read(&self, operation: &ReadOp) -> bool {
         let has_room = self.0.len() < bound!(MEMBERSHIP_FILTERS_MAX);
-        subjects(question)
+        subjects(operation)
             .into_iter()
             .any(|subject| self.place(subject).map_or(has_room, |place| self.0[place].unread.is_some()))
     }
 
     /// The rows to read next, to help operations like this one.
-    pub(super) fn unread_for(&self, question: &ReadOp) -> Option<PendingScan> {
-        subjects(question).into_iter().find_map(|subject| {
+    pub(super) fn unread_for(&self, operation: &ReadOp) -> Option<PendingScan> {
+        subjects(operation).into_iter().find_map(|subject| {
             let place = self.place(subject)?;
             let MembershipFilter { prefix, unread, .. } = &self.0[place];
             Some(PendingScan { place, prefix: prefix.clone(), range: unread.clone()? })
@@ -172,33 +172,33 @@ impl MembershipFilters {
 
     fn add(&mut self, place: usize, new: &[(u32, Identity)]) {
         let named: usize = self.0.iter().filter_map(|own| own.nodes.as_ref()).map(HashMap::len).sum();
-        let held: usize = self.0.iter().filter_map(|own| own.prints.as_ref()).map(HashSet::len).sum();
+        let held: usize = self.0.iter().filter_map(|own| own.fingerprints.as_ref()).map(HashSet::len).sum();
         let own = &mut self.0[place];
         match &mut own.nodes {
             Some(nodes) if named + new.len() <= bound!(NAMED_VALUES_MAX, 2) => {
-                for &(print, node) in new {
+                for &(fingerprint, node) in new {
                     nodes
-                        .entry(print)
+                        .entry(fingerprint)
                         .or_insert(Some(node))
                         .take_if(|known| *known != node && !mutant!(ValueMapKeepsFirstNode));
                 }
             }
             nodes => *nodes = None,
         }
-        match &mut own.prints {
-            Some(prints) if held + new.len() <= bound!(SIFTED_VALUES_MAX, 4) => {
-                new.iter().for_each(|(print, _)| _ = prints.insert(*print));
+        match &mut own.fingerprints {
+            Some(fingerprints) if held + new.len() <= bound!(SIFTED_VALUES_MAX, 4) => {
+                new.iter().for_each(|(fingerprint, _)| _ = fingerprints.insert(*fingerprint));
             }
-            _ => (own.prints, own.nodes, own.unread) = (None, None, None),
+            _ => (own.fingerprints, own.nodes, own.unread) = (None, None, None),
         }
     }
 
     pub(super) fn lack_like(&self, filter: &Filter) -> bool {
-        values(filter).any(|(subject, print)| self.lack(subject, print))
+        values(filter).any(|(subject, fingerprint)| self.lack(subject, fingerprint))
     }
 
-    fn lack(&self, subject: Subject<'_>, print: u32) -> bool {
-        self.whole(subject).and_then(|own| own.prints.as_ref()).is_some_and(|prints| !prints.contains(&print))
+    fn lack(&self, subject: Subject<'_>, fingerprint: u32) -> bool {
+        self.whole(subject).and_then(|own| own.fingerprints.as_ref()).is_some_and(|fingerprints| !fingerprints.contains(&fingerprint))
     }
 
     fn whole(&self, subject: Subject<'_>) -> Option<&MembershipFilter> {

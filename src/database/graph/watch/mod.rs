@@ -1,10 +1,10 @@
-//! What a node knows of its partitions from memory, because it sees every batch on its way into the store.
+//! In-memory summaries of a node's partitions, maintained from each batch on its way into the store.
 //!
-//! A range scan looks into every table of the store, also where it finds nothing, and most scans of a transaction find nothing:
-//! no later clock, no intent, no node with that value in this partition. A *watch* spares them. It begins when a transaction
-//! first reads a partition, so batches cost only its lock until then, and nothing of it is ever stored.
+//! A range scan seeks in every table of the LSM tree even if it finds nothing, as most scans of a transaction do: no later clock, no
+//! intent, no node with that value in this partition. A partition's summary, its *watch*, avoids those scans. It starts when a transaction
+//! first reads the partition, so until then batches pay only for its lock. It is never persisted.
 //!
-//! A watch errs on one side only: what a batch adds is noted before the store shows it, what it removes afterwards.
+//! A watch is conservative: it records a batch's additions before the store shows them, and its removals afterwards.
 
 mod membership;
 mod names;
@@ -52,25 +52,25 @@ const LOCKED_MAX: usize = 256;
 #[derive(Clone, Debug)]
 pub struct CachingStore<S> {
     store: S,
-    posts: Arc<RwLock<Posts>>,
+    groups: Arc<RwLock<GroupStates>>,
     versions: Arc<Mutex<BTreeMap<LayoutId, u64>>>,
 }
 
-type Posts = GroupMap<Arc<Mutex<Post>>>;
+type GroupStates = GroupMap<Arc<Mutex<GroupState>>>;
 
 /// The state of one group, which all its batches pass through.
 #[derive(Debug, Default)]
-struct Post {
-    /// Batches that have passed, and may not be in the store yet. A watch that began now would miss them.
-    under_way: u32,
-    /// How many watches have begun here.
-    begun: u64,
+struct GroupState {
+    /// Batches that were recorded and may not be in the store yet. A watch that started now would miss them.
+    batches_in_flight: u32,
+    /// Counts the started watches, so that a reader does not update a later one.
+    watch_count: u64,
     watch: Option<Watch>,
     /// How many batches have changed intents or transaction records.
-    lockings: u64,
-    /// The value of `lockings` when a reader last found no intent.
+    lock_changes: u64,
+    /// The value of `lock_changes` when a reader last found no intent.
     unlocked_at: Option<u64>,
-    /// The value of `lockings` when there was last neither an intent nor a record.
+    /// The value of `lock_changes` when there was last neither an intent nor a record.
     clean_at: Option<u64>,
 }
 
@@ -102,7 +102,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<S: GraphStore> CachingStore<S> {
     /// Wraps a store.
     pub fn new(store: S) -> Self {
-        Self { store, posts: Arc::default(), versions: Arc::default() }
+        Self { store, groups: Arc::default(), versions: Arc::default() }
     }
 
     /// How many versions with change rows were written through this store.
@@ -110,13 +110,13 @@ impl<S: GraphStore> CachingStore<S> {
         lock(&self.versions).values().sum()
     }
 
-    /// The same for one layout.
+    /// Like [`Self::versions_written`], for one layout.
     #[doc(hidden)]
     pub fn versions_written_in(&self, layout: LayoutId) -> u64 {
         lock(&self.versions).get(&layout).copied().unwrap_or(0)
     }
 
-    /// Whether it is known without the store that an admitted reader finds nothing, and meets no intent.
+    /// Whether the watch proves that an admitted reader would find no result and no intent.
     pub fn finds_nothing(&self, group: GroupId, question: &ReadOp, timestamp: Timestamp) -> bool {
         let lacks = |watch: &Watch| {
             (watch.locked.is_empty() || mutant!(PruningIgnoresIntents))
@@ -127,7 +127,7 @@ impl<S: GraphStore> CachingStore<S> {
                     _ => timestamp >= watch.retained && watch.filters.lack_all(question),
                 }
         };
-        self.posts().get(&group).is_some_and(|post| lock(post).watch.as_ref().is_some_and(lacks))
+        self.groups().get(&group).is_some_and(|state| lock(state).watch.as_ref().is_some_and(lacks))
     }
 
     /// Whether even a small read may pass very many rows or tombstones: to begin the watch, to fill a membership filter, or among the
@@ -137,30 +137,30 @@ impl<S: GraphStore> CachingStore<S> {
             question
                 .is_some_and(|question| watch.locked.len() > LOCKED_MAX || watch.filters.would_read(question))
         };
-        self.posts().get(&group).is_none_or(|post| lock(post).watch.as_ref().is_none_or(is_long))
+        self.groups().get(&group).is_none_or(|state| lock(state).watch.as_ref().is_none_or(is_long))
     }
 
     /// Executes an admitted reader's request, like [`look`](super::mvcc::look).
     pub fn look(
         &self,
         group: GroupId,
-        look: &ReadRequest<&ReadOp>,
+        request: &ReadRequest<&ReadOp>,
         quota: Quota<'_>,
     ) -> Result<ReadResponse, StoreError> {
-        let post = self.post(group);
-        let mut held = lock(&post);
+        let state = self.group_state(group);
+        let mut guard = lock(&state);
         let view = self.store.group_view(group);
-        held.begin(&view, group)?;
-        let (is_still, begun) = (held.under_way == 0, held.begun);
-        let Some(watch) = &mut held.watch else {
-            drop(held);
+        guard.begin(&view, group)?;
+        let (is_idle, watch_count) = (guard.batches_in_flight == 0, guard.watch_count);
+        let Some(watch) = &mut guard.watch else {
+            drop(guard);
             applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
-            return read_with(&view, group, look, &Hints::default(), quota);
+            return read_with(&view, group, request, &Hints::default(), quota);
         };
-        let view = if is_still { watch.cache.before(view) } else { CachedView::uncached(view) };
-        let wants_names = matches!(look.question, ReadOp::Names { .. });
-        if is_still {
-            watch.filters.begin_for(group, look.question);
+        let view = if is_idle { watch.cache.before(view) } else { CachedView::uncached(view) };
+        let wants_names = matches!(request.question, ReadOp::Names { .. });
+        if is_idle {
+            watch.filters.begin_for(group, request.question);
             if wants_names {
                 watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group));
             }
@@ -168,92 +168,92 @@ impl<S: GraphStore> CachingStore<S> {
         let mut hints = Hints {
             closed: watch.closed,
             retained: Some(watch.retained),
-            sees_all: watch.newest < look.timestamp,
-            locked: watch.intents(group, &look.ignored),
-            first_locks: matches!(look.question, ReadOp::Changes(_) | ReadOp::History(_))
+            sees_all: watch.newest < request.timestamp,
+            locked: watch.intents(group, &request.ignored),
+            first_locks: matches!(request.question, ReadOp::Changes(_) | ReadOp::History(_))
                 .then(|| watch.first_locks(group))
                 .flatten(),
-            lacking: watch.filters.lacking(look.question),
-            only: match look.question {
+            lacking: watch.filters.lacking(request.question),
+            only: match request.question {
                 ReadOp::NodesLike(filters) => {
                     filters.iter().map(|filter| watch.filters.only(filter)).collect()
                 }
                 _ => Vec::new(),
             },
             names: None,
-            changes: match look.question {
+            changes: match request.question {
                 ReadOp::Conflicts(ConflictQuery { since, .. })
                 | ReadOp::Candidates(ConflictQuery { since, .. })
                 | ReadOp::Changes(ChangeQuery { since, .. })
                 | ReadOp::History(HistoryQuery::Changes { since, .. }) => {
-                    watch.recent.between(group, *since, look.timestamp)
+                    watch.recent.between(group, *since, request.timestamp)
                 }
                 _ => None,
             },
         };
-        let pending = watch.filters.unread_for(look.question);
+        let pending = watch.filters.unread_for(request.question);
         let (catalogue, clock) = (watch.catalogue.as_ref().filter(|_| wants_names).cloned(), watch.clock);
-        // Batches do not wait for the disk that a reader needs.
-        drop(held);
+        // Batches must not wait for a reader's disk I/O.
+        drop(guard);
         let learn = |learn: &dyn Fn(&mut Watch)| {
-            let mut post = lock(&post);
-            let is_same = post.begun == begun;
-            post.watch.iter_mut().filter(|_| is_same).for_each(learn);
+            let mut state = lock(&state);
+            let is_same = state.watch_count == watch_count;
+            state.watch.iter_mut().filter(|_| is_same).for_each(learn);
         };
         if let Some(pending) = pending {
             let scanned = pending.read(&view)?;
             learn(&|watch| watch.filters.take(&scanned));
         }
-        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, look.question) {
+        if let (Some(mut catalogue), ReadOp::Names { of_edges }) = (catalogue, request.question) {
             if catalogue.read_on(&view, group, clock)? {
                 learn(&|watch| watch.catalogue.iter_mut().for_each(|known| known.take(&catalogue)));
             }
-            let wants_all = look.after.is_none() && !matches!(look.until, Some(Until::Place(_)));
-            if wants_all && catalogue.covers(look.timestamp) {
-                hints.names = catalogue.names(&view, group, look.timestamp, *of_edges)?;
+            let wants_all = request.after.is_none() && !matches!(request.until, Some(Until::Place(_)));
+            if wants_all && catalogue.covers(request.timestamp) {
+                hints.names = catalogue.names(&view, group, request.timestamp, *of_edges)?;
                 if hints.names.is_none() && hints.sees_all {
                     // A name may be gone. Readers that are still scanning must not add to the next catalogue.
-                    let mut post = lock(&post);
-                    post.begun += 1;
-                    post.watch.iter_mut().for_each(|watch| watch.catalogue = None);
+                    let mut state = lock(&state);
+                    state.watch_count += 1;
+                    state.watch.iter_mut().for_each(|watch| watch.catalogue = None);
                 }
             }
         }
-        read_with(&view, group, look, &hints, quota)
+        read_with(&view, group, request, &hints, quota)
     }
 
     /// Whether an admitted reader would meet no intent, and find no version from a timestamp on. `false` if that is not known.
     pub fn is_unchanged(&self, group: GroupId, since: Timestamp) -> Result<bool, StoreError> {
-        let post = self.post(group);
-        let mut post = lock(&post);
-        if post.watch.is_none() {
-            post.begin(&self.store.group_view(group), group)?;
+        let state = self.group_state(group);
+        let mut state = lock(&state);
+        if state.watch.is_none() {
+            state.begin(&self.store.group_view(group), group)?;
         }
-        Ok(post.watch.as_ref().is_some_and(|watch| {
+        Ok(state.watch.as_ref().is_some_and(|watch| {
             (watch.locked.is_empty() || mutant!(UnchangedDespiteIntents)) && watch.newest < since
         }))
     }
 
     /// A timestamp at which the replica is [closed](txn::closed_timestamp): `wanted` or above, or else the highest.
     pub fn closed(&self, group: GroupId, wanted: Timestamp) -> Result<Timestamp, StoreError> {
-        let post = self.post(group);
-        // In this order: the clock goes on after a seal, while other partitions take the writes.
-        let closed = self.closed_by_clock(&post, group, wanted)?;
-        let seal = lock(&post).watch.as_ref().map(|watch| watch.seal);
+        let state = self.group_state(group);
+        // The order matters: the clock still advances after a seal, while other partitions take the writes.
+        let closed = self.closed_by_clock(&state, group, wanted)?;
+        let seal = lock(&state).watch.as_ref().map(|watch| watch.seal);
         let seal = seal.map_or_else(|| Seal::of(&self.store.group_view(group), group), Ok)?;
         Ok(closed.min(Timestamp(seal.limit().0.saturating_sub(1))))
     }
 
     fn closed_by_clock(
         &self,
-        post: &Mutex<Post>,
+        state: &Mutex<GroupState>,
         group: GroupId,
         wanted: Timestamp,
     ) -> Result<Timestamp, StoreError> {
-        let mut held = lock(post);
-        let is_still = held.under_way == 0;
-        if let Some(watch) = &mut held.watch {
-            let is_known = is_still && watch.locked.is_empty();
+        let mut guard = lock(state);
+        let is_idle = guard.batches_in_flight == 0;
+        if let Some(watch) = &mut guard.watch {
+            let is_known = is_idle && watch.locked.is_empty();
             if is_known {
                 watch.closed = txn::closed_timestamp(watch.clock, []);
             }
@@ -262,21 +262,21 @@ impl<S: GraphStore> CachingStore<S> {
             }
         }
         let view = self.store.group_view(group);
-        held.begin(&view, group)?;
-        let (begun, first) = (held.begun, held.watch.as_ref().and_then(|watch| watch.first_locks(group)));
-        let clock = held.watch.as_ref().filter(|_| is_still).map(|watch| watch.clock);
-        drop(held);
+        guard.begin(&view, group)?;
+        let (watch_count, first) = (guard.watch_count, guard.watch.as_ref().and_then(|watch| watch.first_locks(group)));
+        let clock = guard.watch.as_ref().filter(|_| is_idle).map(|watch| watch.clock);
+        drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
         let closed = cut::closed_timestamp(&view, group, clock, first.as_ref())?;
-        let mut held = lock(post);
-        let is_same = held.begun == begun;
-        held.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
+        let mut guard = lock(state);
+        let is_same = guard.watch_count == watch_count;
+        guard.watch.iter_mut().filter(|_| is_same).for_each(|watch| watch.closed = watch.closed.max(closed));
         Ok(closed)
     }
 
     /// A timestamp that no version is above, if the replica is watched.
     pub fn newest_version(&self, group: GroupId) -> Option<Timestamp> {
-        lock(self.posts().get(&group)?).watch.as_ref().map(|watch| watch.newest)
+        lock(self.groups().get(&group)?).watch.as_ref().map(|watch| watch.newest)
     }
 
     /// Loads a table into the row cache. Loads of one group must not overlap.
@@ -286,87 +286,87 @@ impl<S: GraphStore> CachingStore<S> {
         table: CachedTable,
         bytes_max: usize,
     ) -> Result<CacheLoad, StoreError> {
-        let post = self.post(group);
-        let mut held = lock(&post);
-        let (view, is_still) = (self.store.group_view(group), held.under_way == 0);
-        held.begin(&view, group)?;
-        let Some(watch) = held.watch.as_mut().filter(|_| is_still) else { return Ok(CacheLoad::Busy) };
+        let state = self.group_state(group);
+        let mut guard = lock(&state);
+        let (view, is_idle) = (self.store.group_view(group), guard.batches_in_flight == 0);
+        guard.begin(&view, group)?;
+        let Some(watch) = guard.watch.as_mut().filter(|_| is_idle) else { return Ok(CacheLoad::Busy) };
         watch.cache.begin_load(table);
-        drop(held);
+        drop(guard);
         let copy = TableCopy::read(&view, group, table, bytes_max)?;
-        Ok(lock(&post).watch.as_mut().map_or(CacheLoad::Busy, |watch| watch.cache.end_load(copy)))
+        Ok(lock(&state).watch.as_mut().map_or(CacheLoad::Busy, |watch| watch.cache.end_load(copy)))
     }
 
     /// The size of a table, if it is in the row cache.
     pub fn cached_bytes(&self, group: GroupId, table: CachedTable) -> Option<usize> {
-        lock(self.posts().get(&group)?).watch.as_ref()?.cache.bytes(table)
+        lock(self.groups().get(&group)?).watch.as_ref()?.cache.bytes(table)
     }
 
     /// Removes a table from the row cache.
     pub fn evict(&self, group: GroupId, table: CachedTable) {
-        let post = self.post(group);
+        let state = self.group_state(group);
         // Freed after the lock is released.
-        let _copy = lock(&post).watch.as_mut().map(|watch| watch.cache.evict(table));
+        let _copy = lock(&state).watch.as_mut().map(|watch| watch.cache.evict(table));
     }
 
     /// The transactions whose locks may hide something from a reader.
     pub fn holders(&self, group: GroupId, concern: ReadScope<'_>) -> Result<BTreeSet<Holder>, StoreError> {
-        let post = self.post(group);
-        let held = lock(&post);
-        if held.unlocked_at == Some(held.lockings) {
+        let state = self.group_state(group);
+        let guard = lock(&state);
+        if guard.unlocked_at == Some(guard.lock_changes) {
             return Ok(BTreeSet::new());
         }
-        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
-        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
-        drop(held);
+        let (view, idle_at) = (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
+        let first = guard.watch.as_ref().and_then(|watch| watch.first_locks(group));
+        drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
         let holders = holders_of(&view, group, concern, first.as_ref())?;
         if holders.is_none() {
-            lock(&post).unlocked_at = still_at;
+            lock(&state).unlocked_at = idle_at;
         }
         Ok(holders.unwrap_or_default())
     }
 
     /// The records and lock holders that cleanup looks for. Every leader asks twice a second, and nearly always there are none.
     pub fn left(&self, group: GroupId) -> Result<Left, StoreError> {
-        let post = self.post(group);
-        let held = lock(&post);
-        if held.clean_at == Some(held.lockings) {
+        let state = self.group_state(group);
+        let guard = lock(&state);
+        if guard.clean_at == Some(guard.lock_changes) {
             return Ok(Left::default());
         }
-        let (view, still_at) = (self.store.group_view(group), (held.under_way == 0).then_some(held.lockings));
-        let first = held.watch.as_ref().and_then(|watch| watch.first_locks(group));
-        drop(held);
+        let (view, idle_at) = (self.store.group_view(group), (guard.batches_in_flight == 0).then_some(guard.lock_changes));
+        let first = guard.watch.as_ref().and_then(|watch| watch.first_locks(group));
+        drop(guard);
         applied(&view, group)?.ok_or(StoreError::NoState(group.0))?;
         let (records, holders) = left_from(&view, group, first.as_ref())?;
         if first.is_none() && !holders.is_empty() {
             // A large commit that has read nothing has begun no watch.
-            let mut post = lock(&post);
-            post.begin(&self.store.group_view(group), group)?;
+            let mut state = lock(&state);
+            state.begin(&self.store.group_view(group), group)?;
         }
         if records.is_empty() && holders.is_empty() {
-            lock(&post).clean_at = still_at;
+            lock(&state).clean_at = idle_at;
         }
         Ok((records, holders))
     }
 
-    fn post(&self, group: GroupId) -> Arc<Mutex<Post>> {
-        let known = self.posts().get(&group).cloned();
+    fn group_state(&self, group: GroupId) -> Arc<Mutex<GroupState>> {
+        let known = self.groups().get(&group).cloned();
         known.unwrap_or_else(|| {
-            let mut posts = self.posts.write().expect("no holder of this lock panics");
-            Arc::clone(posts.get_or_insert_with(group, Arc::default))
+            let mut groups = self.groups.write().expect("no holder of this lock panics");
+            Arc::clone(groups.get_or_insert_with(group, Arc::default))
         })
     }
 
-    fn posts(&self) -> RwLockReadGuard<'_, Posts> {
-        self.posts.read().expect("no holder of this lock panics")
+    fn groups(&self) -> RwLockReadGuard<'_, GroupStates> {
+        self.groups.read().expect("no holder of this lock panics")
     }
 }
 
-impl Post {
-    /// Begins to watch, if that is possible now. The view was taken under the post's lock.
+impl GroupState {
+    /// Starts the watch, if that is possible now. The view must have been taken under the group's lock.
     fn begin(&mut self, view: &dyn ReadView, group: GroupId) -> Result<(), StoreError> {
-        if self.watch.is_some() || self.under_way > 0 {
+        if self.watch.is_some() || self.batches_in_flight > 0 {
             return Ok(());
         }
         let index = applied(&view, group)?.ok_or(StoreError::NoState(group.0))?.position.index;
@@ -399,16 +399,16 @@ impl Post {
             catalogue: None,
             cache: RowCache::default(),
         });
-        self.begun += 1;
+        self.watch_count += 1;
         Ok(())
     }
 
-    /// Notes a batch. Returns the intents that it removes.
-    fn pass<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> BTreeSet<Vec<u8>> {
-        self.under_way += 1;
+    /// Records a batch. Returns the intents that it removes.
+    fn record_batch<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> BTreeSet<Vec<u8>> {
+        self.batches_in_flight += 1;
         let is_of_transaction =
             |change: Change<'_>| matches!(rows::table_of(change.key), Some(INTENT | RECORD));
-        self.lockings += u64::from(changes.clone().any(is_of_transaction));
+        self.lock_changes += u64::from(changes.clone().any(is_of_transaction));
         let unlocked = self.watch.as_mut().and_then(|watch| watch.note(changes));
         if unlocked.is_none() {
             self.watch = None;
@@ -442,7 +442,7 @@ impl Watch {
         Some(intents)
     }
 
-    /// Notes a batch. `None`: it is not that of the log's next entries, and the watch is invalid.
+    /// Records a batch. `None`: it does not apply the log's next entries, and the watch is invalid.
     fn note<'b>(&mut self, changes: impl Iterator<Item = Change<'b>> + Clone) -> Option<BTreeSet<Vec<u8>>> {
         let applied = changes.clone().filter(|change| rows::table_of(change.key) == Some(APPLIED)).last()?;
         self.applied = Some(Applied::decode(applied.value?).ok()?.position.index)
@@ -517,9 +517,9 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
             let group = group_at(start);
             let end = (start + 1..batch.len()).find(|&at| group_at(at) != group).unwrap_or(batch.len());
             if let Some(group) = group {
-                let post = self.post(group);
-                let unlocked = lock(&post).pass((start..end).map(|at| batch.change(at)));
-                earlier.extend(last.replace((post, unlocked)));
+                let state = self.group_state(group);
+                let unlocked = lock(&state).record_batch((start..end).map(|at| batch.change(at)));
+                earlier.extend(last.replace((state, unlocked)));
             }
             start = end;
         }
@@ -532,10 +532,10 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
         if let Some(group) = prefix.map(u32::from_be_bytes).map(GroupId) {
             *lock(&self.versions).entry(LayoutId::of(group)).or_default() += versions as u64;
         }
-        for (post, unlocked) in earlier.into_iter().chain(last) {
-            let mut post = lock(&post);
-            post.under_way -= 1;
-            match &mut post.watch {
+        for (state, unlocked) in earlier.into_iter().chain(last) {
+            let mut state = lock(&state);
+            state.batches_in_flight -= 1;
+            match &mut state.watch {
                 Some(watch) if committed.is_ok() => {
                     unlocked.iter().for_each(|key| _ = watch.locked.remove(key));
                 }
@@ -554,15 +554,15 @@ impl<S: GraphStore> GraphStore for CachingStore<S> {
     }
 
     fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
-        let post = self.post(group);
+        let state = self.group_state(group);
         {
-            let mut post = lock(&post);
-            post.under_way += 1;
-            post.lockings += 1;
-            post.watch = None;
+            let mut state = lock(&state);
+            state.batches_in_flight += 1;
+            state.lock_changes += 1;
+            state.watch = None;
         }
         let ended = self.store.end_group(group);
-        lock(&post).under_way -= 1;
+        lock(&state).batches_in_flight -= 1;
         ended
     }
 
@@ -588,7 +588,7 @@ fn read_some(
     view: &dyn ReadView,
     range: &KeyRange,
     mut rows: usize,
-    mut show: impl FnMut(&[u8], &[u8]),
+    mut on_row: impl FnMut(&[u8], &[u8]),
 ) -> Result<Option<KeyRange>, StoreError> {
     let mut rest = None;
     view.scan(range, Order::Ascending, &mut |key, row| {
@@ -597,7 +597,7 @@ fn read_some(
             return ControlFlow::Break(());
         }
         rows -= 1;
-        show(key, row);
+        on_row(key, row);
         ControlFlow::Continue(())
     })?;
     Ok(rest)

@@ -1,7 +1,7 @@
 //! The name catalogue: the names of labels, types and properties, without a full scan each time.
 //!
-//! The catalogue has every name that entities have had since it was started, each with two *bearers*, entities that had it. A reader
-//! checks those: if each name still has a bearer at its timestamp, these are exactly the names in use.
+//! The catalogue has every name that entities have had since it was started, each with two *examples*, entities that had it. A reader
+//! checks those: if each name still has an example at its timestamp, these are exactly the names in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 2048;
 #[derive(Clone, Debug)]
 pub(super) struct NameCatalogue {
     /// The keys of the first and the last entity that was seen with a name: one outlives the other in most graphs.
-    bearers: BTreeMap<Name, [Vec<u8>; 2]>,
+    examples: BTreeMap<Name, [Vec<u8>; 2]>,
     /// Properties that a search by plain values would miss in the index.
     unindexed: BTreeSet<String>,
     /// The ranges of nodes, and of edges, that are left to scan.
@@ -46,7 +46,7 @@ impl NameCatalogue {
     /// Starts a catalogue. No batch may be in progress.
     pub(super) fn new(group: GroupId) -> Self {
         let unread = [NODE, OUT].map(|table| Some(KeyRange::prefix(&rows::key(group, table, &[]))));
-        Self { bearers: BTreeMap::new(), unindexed: BTreeSet::new(), unread, clock: Timestamp::ZERO }
+        Self { examples: BTreeMap::new(), unindexed: BTreeSet::new(), unread, clock: Timestamp::ZERO }
     }
 
     /// Notes a written row.
@@ -63,12 +63,12 @@ impl NameCatalogue {
     }
 
     fn add(&mut self, key: &[u8], block: &[u8]) -> Result<(), StoreError> {
-        if self.bearers.len() < bound!(NAMES_MAX, 4) {
+        if self.examples.len() < bound!(NAMES_MAX, 4) {
             for (name, is_indexed) in names_of(key, block)? {
                 if !is_indexed && !self.unindexed.contains(&name.text) {
                     self.unindexed.insert(name.text.clone());
                 }
-                let [_, last] = self.bearers.entry(name).or_insert_with(|| [key.to_vec(), Vec::new()]);
+                let [_, last] = self.examples.entry(name).or_insert_with(|| [key.to_vec(), Vec::new()]);
                 key.clone_into(last);
             }
         }
@@ -106,7 +106,7 @@ impl NameCatalogue {
     ) -> Result<(), StoreError> {
         let (head, block) = Head::split(key, row)?;
         if let Some(ends) = head.target {
-            // The edges of a deleted generation stay in the store, and bear no names.
+            // The edges of a deleted generation stay in the store, and their names do not count.
             let (source, ..) = rows::parse_edge_key(key)?;
             if !crate::read::lives(&view, group, source, ends.source_generation)? {
                 return Ok(());
@@ -117,8 +117,8 @@ impl NameCatalogue {
 
     /// Merges what a reader has added to its copy.
     pub(super) fn take(&mut self, copy: &Self) {
-        for (name, bearers) in &copy.bearers {
-            self.bearers.entry(name.clone()).or_insert_with(|| bearers.clone());
+        for (name, examples) in &copy.examples {
+            self.examples.entry(name.clone()).or_insert_with(|| examples.clone());
         }
         for (own, other) in self.unread.iter_mut().zip(&copy.unread) {
             *own = shorter(own.as_ref(), other.as_ref());
@@ -133,33 +133,33 @@ impl NameCatalogue {
     }
 
     /// Whether the catalogue has every name that a reader at this timestamp can see.
-    pub(super) fn covers(&self, number: Timestamp) -> bool {
-        self.unread == [None, None] && self.clock < number && self.bearers.len() < bound!(NAMES_MAX, 4)
+    pub(super) fn covers(&self, timestamp: Timestamp) -> bool {
+        self.unread == [None, None] && self.clock < timestamp && self.examples.len() < bound!(NAMES_MAX, 4)
     }
 
-    /// The names at a timestamp that the catalogue covers, and for edges their bearers. `None`: a name has no known bearer.
+    /// The names at a timestamp that the catalogue covers, and for edges their examples. `None`: a name has no known example.
     pub(super) fn names(
         &self,
         view: &dyn ReadView,
         group: GroupId,
-        number: Timestamp,
+        timestamp: Timestamp,
         of_edges: bool,
     ) -> Result<Option<(Names, Vec<Stored>)>, StoreError> {
-        let moment = MvccReader::new(view, group, number)?;
+        let reader = MvccReader::new(view, group, timestamp)?;
         let bearer = |key: &Vec<u8>, name: &Name| -> Result<Option<Stored>, StoreError> {
             let identity = key.last_chunk().ok_or(StoreError::Damaged("an entity's key"))?;
             let now = Stored::edge_at(Cid::from_digest(*identity), key.clone(), |key| view.get(key))?;
-            let Some(seen) = now.map_or(Ok(None), |now| moment.seen(now))? else { return Ok(None) };
+            let Some(seen) = now.map_or(Ok(None), |now| reader.seen(now))? else { return Ok(None) };
             if let Some(ends) = seen.head.target {
-                let source = moment.node(rows::parse_edge_key(key)?.0)?;
+                let source = reader.node(rows::parse_edge_key(key)?.0)?;
                 if source.and_then(|source| source.head.living()) != Some(ends.source_generation) {
                     return Ok(None);
                 }
             }
-            Ok(names_of(key, &seen.block)?.iter().any(|(borne, _)| borne == name).then_some(seen))
+            Ok(names_of(key, &seen.block)?.iter().any(|(own, _)| own == name).then_some(seen))
         };
         let (mut names, mut edges) = (Names::default(), Vec::new());
-        for (name, [first, last]) in self.bearers.iter().filter(|(name, _)| name.of_edges == of_edges) {
+        for (name, [first, last]) in self.examples.iter().filter(|(name, _)| name.of_edges == of_edges) {
             let found = bearer(first, name)?.map_or_else(|| bearer(last, name), |found| Ok(Some(found)))?;
             let Some(found) = found else { return Ok(None) };
             edges.extend(of_edges.then_some(found));

@@ -27,21 +27,21 @@ impl<S: GraphStore> CachingStore<S> {
         if read_some(&self.store, &any_value, 0, |_, _| {})?.is_none() {
             return Ok(None);
         }
-        let post = self.post(group);
-        let mut held = lock(&post);
+        let state = self.group_state(group);
+        let mut guard = lock(&state);
         let view = self.store.group_view(group);
-        held.begin(&view, group)?;
-        let (is_still, begun) = (held.under_way == 0, held.begun);
-        let Some(watch) = held.watch.as_mut().filter(|watch| is_still || watch.catalogue.is_some()) else {
+        guard.begin(&view, group)?;
+        let (is_idle, watch_count) = (guard.batches_in_flight == 0, guard.watch_count);
+        let Some(watch) = guard.watch.as_mut().filter(|watch| is_idle || watch.catalogue.is_some()) else {
             return Ok(None);
         };
         let (mut catalogue, clock) =
             (watch.catalogue.get_or_insert_with(|| NameCatalogue::new(group)).clone(), watch.clock);
-        drop(held);
+        drop(guard);
         if catalogue.read_on(&view, group, clock)? {
-            let mut post = lock(&post);
-            if post.begun == begun
-                && let Some(known) = post.watch.as_mut().and_then(|watch| watch.catalogue.as_mut())
+            let mut state = lock(&state);
+            if state.watch_count == watch_count
+                && let Some(known) = state.watch.as_mut().and_then(|watch| watch.catalogue.as_mut())
             {
                 known.take(&catalogue);
             }

@@ -204,7 +204,7 @@ impl Transaction {
         let leaving =
             rest.leaving.iter().map(|(part, places)| part.ask(&Arc::new(ReadOp::Out(ends(places)))));
         let requests = leaving.chain(rest.entering.iter().map(|part| part.ask(&entering)));
-        let requests = requests.map(|ask| PartitionRead { limit, ..ask }).collect();
+        let requests = requests.map(|request| PartitionRead { limit, ..request }).collect();
         let answers = self.ask_for(requests, blocks).await?;
         memory.add_answers(&answers)?;
         let mut answers = answers.into_iter();

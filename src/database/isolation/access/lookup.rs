@@ -70,7 +70,8 @@ impl Transaction {
         self.snapshot_nodes(ids, blocks).await
     }
 
-    /// The same for an access path that records why it has read them. They come from the projection, the cache or the store.
+    /// Like [`Self::stored_nodes`], for an access path that records its own reads. The nodes come from the projection, the cache or the
+    /// store.
     pub(super) async fn snapshot_nodes(
         &mut self,
         ids: &[Identity],
@@ -161,7 +162,7 @@ impl Transaction {
         }
         let edges = edges.into_iter().zip(self.stored_nodes(&targets, Blocks::Unread).await?);
         Ok(edges
-            .filter_map(|((life, found), target)| (target?.generation == life).then_some(found))
+            .filter_map(|((generation, found), target)| (target?.generation == generation).then_some(found))
             .collect())
     }
 
@@ -205,7 +206,7 @@ impl Transaction {
         let requests =
             self.everywhere(ReadOp::NodesLike(filters.iter().copied().map(values::filter).collect()));
         let mut requests: Vec<_> =
-            requests.into_iter().map(|ask| PartitionRead { limit: bound!(FOUND_MAX), ..ask }).collect();
+            requests.into_iter().map(|request| PartitionRead { limit: bound!(FOUND_MAX), ..request }).collect();
         let (mut found, mut is_miss) = (vec![Vec::new(); filters.len()], true);
         while !requests.is_empty() {
             let responses = self.ask(requests.clone()).await?;
@@ -268,6 +269,6 @@ pub(super) fn rest_of(requests: Vec<PartitionRead>, answers: &[ReadResponse]) ->
     requests
         .into_iter()
         .zip(answers)
-        .filter_map(|(ask, answer)| Some(PartitionRead { after: Some(answer.resume.clone()?), ..ask }))
+        .filter_map(|(request, answer)| Some(PartitionRead { after: Some(answer.resume.clone()?), ..request }))
         .collect()
 }

@@ -8,7 +8,7 @@
 //! | `unique` | nodes by unique key, in one partition |
 //! | `scan`, `expand` | pages of entities and of hops, from the store |
 //! | `sorted_scan` | pages of nodes in the order of their identities |
-//! | `projected` | pages from the projection, behind a statement's first write |
+//! | `projected` | pages from the projection, after a statement's first write |
 //! | `between` | the relationships between known nodes |
 //! | `search` | full-text and vector indexes |
 //! | `names` | the labels, types and property keys in use |

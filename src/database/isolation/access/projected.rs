@@ -17,7 +17,7 @@ use crate::{
     values,
 };
 
-/// Lookups from which on a round of the projection is cheaper than the store, and the lookups that a scan counts for.
+/// The number of lookups from which refreshing the projection is cheaper than the store. A scan counts as this many.
 const LOOKUPS_MIN: usize = 16;
 pub(super) const SCAN_LOOKUPS: usize = 1024;
 /// Entities in a page.
@@ -51,7 +51,7 @@ impl Transaction {
         (self.may_write() && self.can_use_projection()).then(|| self.snapshot().projection())?
     }
 
-    /// The same, after asking for one if it would save enough lookups.
+    /// The writer's projection, which is requested first if it would save enough lookups.
     pub(super) async fn projection_for(&mut self, lookups: usize) -> Option<Arc<ProjectionSnapshot>> {
         self.cache.lookups += lookups;
         if self.may_write()

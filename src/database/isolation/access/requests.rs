@@ -35,7 +35,7 @@ impl Transaction {
         Ok(responses)
     }
 
-    /// The same for an access path that records something narrower than it asks for.
+    /// Reads without recording, for an access path that records a narrower predicate.
     pub(super) async fn ask_unrecorded(
         &mut self,
         requests: &[PartitionRead],

@@ -61,13 +61,13 @@ impl Transaction {
     ) -> Result<Arc<Relationship>, ClusterError> {
         let (stored, types) = to_properties(&properties)?;
         check_names(std::iter::once(&kind))?;
-        let lives = self.lives_of([start, end]).await?;
+        let generations = self.generations_of([start, end]).await?;
         let block = EdgeBlock {
             label: kind.to_string(),
             source: Cid::from_digest(start.0),
             target: Cid::from_digest(end.0),
-            source_generation: lives[0],
-            target_generation: lives[1],
+            source_generation: generations[0],
+            target_generation: generations[1],
             properties: stored,
         };
         let key = if let Some(key) = key { key } else { self.fresh_key().await? };
@@ -90,7 +90,7 @@ impl Transaction {
     }
 
     /// The generations of a new edge's endpoints.
-    async fn lives_of(&mut self, nodes: [NodeId; 2]) -> Result<[Generation; 2], ClusterError> {
+    async fn generations_of(&mut self, nodes: [NodeId; 2]) -> Result<[Generation; 2], ClusterError> {
         // The transaction depends on the endpoints being live.
         self.record_nodes(nodes.map(|node| node.0));
         if let Some(snapshot) = self.writer_projection()
@@ -108,8 +108,8 @@ impl Transaction {
         if !unknown.is_empty() {
             self.living(unknown).await?.iter().for_each(|found| self.write_set.rest_on(found));
         }
-        let mut lives = [Generation::FIRST; 2];
-        for (life, node) in lives.iter_mut().zip(nodes) {
+        let mut generations = [Generation::FIRST; 2];
+        for (generation, node) in generations.iter_mut().zip(nodes) {
             if !self.write_set.has_created(&node.0) {
                 let is_revived = self.write_set.is_revived(&node.0);
                 let base =
@@ -122,10 +122,10 @@ impl Transaction {
                             )
                         },
                     )?;
-                *life = Generation(base.generation + u64::from(is_revived));
+                *generation = Generation(base.generation + u64::from(is_revived));
             }
         }
-        Ok(lives)
+        Ok(generations)
     }
 
     /// What the commit writes, by partition.
@@ -255,7 +255,7 @@ fn encoded(block: Result<Bytes, kotoba_graph::ValueError>) -> Result<Bytes, Clus
     block.map_err(|error| ClusterError::new(ErrorCode::Statement, error.to_string()))
 }
 
-/// Replicas skip an entry with a larger block without an answer.
+/// Replicas skip an entry with a larger block, and return no outcome.
 fn check_size(block: &[u8]) -> Result<(), ClusterError> {
     if block.len() <= ENTITY_BYTES_MAX {
         return Ok(());

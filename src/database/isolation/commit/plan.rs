@@ -78,7 +78,7 @@ impl CommitPlan {
         Some((condition, || Entry::Transact { from: *from, reads: Vec::new(), writes: writes.clone() }))
     }
 
-    /// The coordinator's plan. `tries_one_phase` is asked if one entry may do although other partitions were read.
+    /// The coordinator's plan. If other partitions were read, `tries_one_phase` decides whether to attempt a one-phase commit.
     pub fn coordinate(self, tries_one_phase: impl FnOnce() -> bool) -> (Plan<Write, Seen>, CommitRules) {
         let Self { mut plan, rules } = self;
         if plan.reads.is_none() {

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Constraints;
 
-/// All of them.
+/// The schema catalogue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Catalogue {
-    /// Rises whenever constraints come or go.
+    /// Rises whenever a constraint is created or dropped.
     pub version: u64,
     /// Every partition knows this version, or a later one.
     pub published: u64,
@@ -27,13 +27,13 @@ pub struct Catalogue {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
     pub name: String,
-    /// The version that it came with: another one may have had its name. It is 0 for an inherited constraint.
+    /// The catalogue version that created it, since names can be reused. It is 0 for an inherited constraint.
     pub since: u64,
     label: String,
     properties: Vec<String>,
     is_unique: bool,
     is_required: bool,
-    /// Nothing that was there before breaks it. New writes keep to it either way.
+    /// The existing data was validated. New writes are checked either way.
     pub is_ready: bool,
     /// The label is a type of relationships. From feature level 9.
     #[serde(skip)]
@@ -41,7 +41,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// As statements know it.
+    /// The query engine's view of the rule.
     pub fn index(&self) -> Index {
         Index {
             name: self.name.as_str().into(),
@@ -67,7 +67,7 @@ impl Rule {
         })
     }
 
-    /// As a change for one kind of entities compares it: a rule of the other kind can only have its name in common.
+    /// The rule as a schema change for `kind` compares it: a rule of the other kind can clash only by name.
     pub fn compared_for(&self, kind: EntityKind) -> Index {
         if self.kind() == kind { self.index() } else { Index { properties: Vec::new(), ..self.index() } }
     }
@@ -151,7 +151,7 @@ impl Catalogue {
         self.rules.iter().filter(|rule| rule.is_constraint()).chain(&self.retiring)
     }
 
-    /// What transactions have to know.
+    /// The constraints that transactions enforce.
     pub fn in_force(&self) -> Constraints {
         let unique_keys =
             self.rules.iter().filter(|rule| rule.is_unique_key() || mutant!(SeekTrustsUnvalidatedKey));
@@ -162,7 +162,7 @@ impl Catalogue {
         }
     }
 
-    /// What partitions have to know.
+    /// The constraints that partitions enforce.
     pub fn guard(&self) -> ConstraintSet {
         let watched = self.constraints().flat_map(|rule| {
             let label = if rule.is_of_relationships {
@@ -175,12 +175,12 @@ impl Catalogue {
         ConstraintSet { version: self.version, watched: watched.collect() }
     }
 
-    /// The same, if there are constraints that a partition may not know.
+    /// Like [`Self::guard`], if a partition may not have the latest constraints.
     pub fn unpublished(&self) -> Option<ConstraintSet> {
         (self.published != self.version && self.constraints().next().is_some()).then(|| self.guard())
     }
 
-    /// Has a new database check its constraints again, under a version above this one.
+    /// Makes a new database revalidate its constraints, under a version above this one.
     pub fn inherit(&mut self, above: u64) {
         self.version = self.version.max(above) + 1;
         self.retiring.clear();
@@ -189,14 +189,14 @@ impl Catalogue {
         }
     }
 
-    /// Whether nothing is left to do.
+    /// Whether no schema change is in progress.
     pub fn is_settled(&self) -> bool {
         self.published == self.version
             && self.retiring.is_empty()
             && self.rules.iter().all(|rule| rule.is_ready)
     }
 
-    /// Makes a change that is needed.
+    /// Applies a change that is not a no-op.
     pub fn change(&mut self, kind: EntityKind, change: &SchemaChange) {
         match change {
             SchemaChange::Create { index, .. } => {

@@ -107,7 +107,7 @@ pub async fn publish(cluster: &impl SchemaEnvironment) -> Result<(), ClusterErro
     define_everywhere(cluster, &cluster.change_catalogue(|now| now.retire(&catalogue.retiring)).await?).await
 }
 
-/// Tells all partitions of the constraints, and waits for transactions that knew nothing of them.
+/// Defines the constraints in all partitions, and waits for the transactions that were not checked against them.
 async fn define_everywhere(
     cluster: &impl SchemaEnvironment,
     catalogue: &Catalogue,

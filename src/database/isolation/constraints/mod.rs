@@ -1,4 +1,4 @@
-//! The schema: its catalogue, how that changes, and constraints as transactions see them.
+//! The schema catalogue, online schema changes, and constraint checks in transactions.
 
 pub mod catalogue;
 pub mod change;
@@ -13,7 +13,7 @@ use kotoba_query::{EntityKind, Index, IndexKey};
 pub struct Constraints {
     /// Partitions refuse writes that were checked against an older version than theirs.
     pub version: u64,
-    /// All that writes must keep to, also while one is being created or dropped.
+    /// The constraints that writes must satisfy, including those being created or dropped.
     pub enforced: Vec<(EntityKind, Index)>,
     /// The keys of nodes that are known to be unique, and whose drop has not begun.
     pub unique_keys: Vec<IndexKey>,

@@ -1,6 +1,6 @@
 //! Earlier indexes and constraints, so that a restore to a point in time has the schema of that time.
 //!
-//! What a name stands for is recorded before each change of it. That record is true whether the change then succeeds or not.
+//! A name's definition is recorded before each change, so the record is correct whether or not the change succeeds.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::catalogue::Catalogue;
 
 /// The history travels with the registers.
 const RECORDS_MAX: usize = 1024;
-/// Of names and definitions. It is well below the limit of a register, so that no change of the schema fails for its history.
+/// The bytes of names and definitions. It is well below a register's limit, so that the history never fails a schema change.
 const BYTES_MAX: usize = 512 << 10;
 
 /// The value of its register.
@@ -27,7 +27,7 @@ pub struct SchemaHistory {
 struct Record {
     timestamp: Timestamp,
     name: String,
-    /// A catalogue of what had the name then.
+    /// A catalogue with the name's definition at that time.
     definition: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! What a constraint asks of one entity, and the errors for its violations.
+//! Checks one entity against a constraint, and builds the errors for violations.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use crate::{
     write_set::{Changed, EdgePlace, WriteSet},
 };
 
-/// About what one written entity adds to the pages.
+/// The approximate bytes that one written entity adds to the pages.
 const ENTITY_BYTES: usize = 256;
 /// Entities that are applied between two checkpoints.
 const STEP_ENTITIES: usize = 128;

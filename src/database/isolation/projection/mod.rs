@@ -68,18 +68,18 @@ impl ProjectionSnapshot {
     }
 }
 
-/// The answers of all leaders.
+/// The responses of all leaders.
 pub struct RoundAdmission {
     pub admitted: GroupMap<Index>,
-    /// The partitions that have to be read, including those without an answer.
+    /// The partitions that have to be read, including those that did not respond.
     pub changed: Vec<GroupId>,
     /// Every leader has accepted the fence.
     pub is_fenced: bool,
 }
 
 impl RoundAdmission {
-    /// Whether the round's snapshot stays the latest while its fence stands. A partition that has changed may have a write above the
-    /// round's timestamp, from before it accepted the fence.
+    /// Whether the round's snapshot stays the latest while its fence holds. A partition that has changed may have a write above the round's
+    /// timestamp, from before it accepted the fence.
     pub fn is_fenced_snapshot(&self) -> bool {
         self.is_fenced && (self.changed.is_empty() || mutant!(FenceIgnoresChangedPartition))
     }

@@ -45,7 +45,7 @@ impl ProjectionPin {
         holds
     }
 
-    /// Takes the projection from a writer, which goes on with the store. Returns false if only an abort can free it.
+    /// Takes the projection from a writer, which continues on the store. Returns false if only an abort can free it.
     pub fn revoke(&self) -> bool {
         let mut state = self.state();
         let is_revocable = state.is_writer && !state.is_in_use;

@@ -69,11 +69,11 @@ impl Reads {
 
     /// Records completed read requests.
     pub fn add(&mut self, answered: Vec<(PartitionRead, &ReadResponse)>) {
-        self.add_questions(&Vec::from_iter(answered.iter().map(|(ask, _)| ask)));
-        for (ask, answer) in answered {
-            self.keys.add_results(ask.partition.group(), answer);
+        self.add_questions(&Vec::from_iter(answered.iter().map(|(request, _)| request)));
+        for (request, answer) in answered {
+            self.keys.add_results(request.partition.group(), answer);
             if let Some(repeated) = &mut self.repeated {
-                repeated.add(ask, answer);
+                repeated.add(request, answer);
             }
         }
         self.charge();
@@ -165,7 +165,7 @@ impl Reads {
     fn add_questions(&mut self, requests: &[&PartitionRead]) {
         // Many partitions get the same read operation, which is hashed once.
         for same in requests.chunk_by(|one, next| Arc::ptr_eq(&one.question, &next.question)) {
-            self.keys.add(same.iter().map(|ask| ask.partition.group()), &same[0].question);
+            self.keys.add(same.iter().map(|request| request.partition.group()), &same[0].question);
         }
     }
 

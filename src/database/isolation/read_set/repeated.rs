@@ -31,7 +31,7 @@ const NOTE_BYTES: usize = 112;
 /// A read that validation repeats.
 #[derive(Clone, Debug)]
 struct Repeat {
-    ask: PartitionRead,
+    request: PartitionRead,
     /// The digest of its result. Nodes that were read by identity have their versions instead.
     digest: Option<[u8; 16]>,
     entities: usize,
@@ -64,31 +64,31 @@ impl RepeatedReads {
         Self { nodes: BTreeMap::new(), others: Vec::new(), deferred: Vec::new(), memory, lost: None }
     }
 
-    pub(crate) fn add(&mut self, mut ask: PartitionRead, answer: &ReadResponse) {
+    pub(crate) fn add(&mut self, mut request: PartitionRead, answer: &ReadResponse) {
         if self.lost.is_some() {
             return;
         }
-        if let ReadOp::Nodes(named) = &*ask.question {
-            let nodes = self.nodes.entry(ask.partition).or_default();
+        if let ReadOp::Nodes(named) = &*request.question {
+            let nodes = self.nodes.entry(request.partition).or_default();
             let before = nodes.len();
             nodes.extend(named.iter().map(|node| (*node, None)));
             nodes.extend(answer.found.iter().map(|found| (found.identity, Some(found.version))));
             let added = nodes.len() - before;
             return self.hold(added * NOTE_BYTES);
         }
-        ask.until.get_or_insert_with(|| answer.resume.clone().map_or(Until::End, Until::Place));
-        let last = self.others.last().map(|last| &last.ask);
-        if last == Some(&ask) {
+        request.until.get_or_insert_with(|| answer.resume.clone().map_or(Until::End, Until::Place));
+        let last = self.others.last().map(|last| &last.request);
+        if last == Some(&request) {
             return;
         }
-        let question_bytes = match &*ask.question {
-            _ if last.is_some_and(|last| Arc::ptr_eq(&last.question, &ask.question)) => 0,
+        let question_bytes = match &*request.question {
+            _ if last.is_some_and(|last| Arc::ptr_eq(&last.question, &request.question)) => 0,
             ReadOp::NodesLike(filters) => filters.len() * (size_of::<Filter>() + NOTE_BYTES),
             ReadOp::Out(ends) | ReadOp::In(ends) => size_of_val(&ends.nodes[..]),
             ReadOp::Edges(named) => size_of_val(&named[..]),
             _ => 0,
         };
-        self.others.push(Repeat { ask, digest: Some(answer.digest()), entities: answer.found.len() });
+        self.others.push(Repeat { request, digest: Some(answer.digest()), entities: answer.found.len() });
         self.hold(NOTE_BYTES + question_bytes);
     }
 
@@ -148,7 +148,7 @@ impl RepeatedReads {
         for (&partition, nodes) in &self.nodes {
             let nodes: Vec<Identity> = nodes.keys().copied().collect();
             reads.extend(nodes.chunks(bound!(NAMED_MAX)).map(|named| Repeat {
-                ask: PartitionRead::new(partition, ReadOp::Nodes(named.to_vec())),
+                request: PartitionRead::new(partition, ReadOp::Nodes(named.to_vec())),
                 digest: None,
                 entities: named.len(),
             }));
@@ -157,11 +157,11 @@ impl RepeatedReads {
     }
 
     /// Whether a repeated read has the same result as before.
-    fn is_same(&self, Repeat { ask, digest, .. }: &Repeat, answer: &ReadResponse) -> bool {
-        let ReadOp::Nodes(named) = &*ask.question else { return *digest == Some(answer.digest()) };
+    fn is_same(&self, Repeat { request, digest, .. }: &Repeat, answer: &ReadResponse) -> bool {
+        let ReadOp::Nodes(named) = &*request.question else { return *digest == Some(answer.digest()) };
         let now: BTreeMap<Identity, Identity> =
             answer.found.iter().map(|found| (found.identity, found.version)).collect();
-        let before = self.nodes.get(&ask.partition);
+        let before = self.nodes.get(&request.partition);
         named.iter().all(|node| before.and_then(|before| before.get(node)) == Some(&now.get(node).copied()))
     }
 
@@ -191,7 +191,7 @@ impl RepeatedReads {
                 entities - read.entities < bound!(REPEATED_ENTITIES_MAX, 2)
             };
             let requests: Vec<PartitionRead> =
-                rest.iter().take(count).take_while(fits).map(|read| read.ask.clone()).collect();
+                rest.iter().take(count).take_while(fits).map(|read| read.request.clone()).collect();
             let answers = match reader.read(&requests).await {
                 Err(error) if error.code() == ErrorCode::Conflict => return Ok(false),
                 Err(error) if error.code() == ErrorCode::TooLarge && requests.len() > 1 => {

@@ -32,9 +32,9 @@ fn holds(store: &MemoryStore, since: u64, at: u64) -> bool {
     let reads = scan_of_all_nodes();
     let mut validation = reads.validation(Timestamp(since), &PropertySet::All);
     let [check] = validation.next_round().try_into().expect("one request");
-    let (number, admitted, question) = (Timestamp(at), Index(u64::MAX), (*check.question).clone());
+    let (timestamp, admitted, question) = (Timestamp(at), Index(u64::MAX), (*check.question).clone());
     let request = ReadRequest {
-        timestamp: number,
+        timestamp,
         admitted,
         question,
         after: None,
@@ -67,7 +67,7 @@ fn validation_covers_the_start_timestamp_and_refuses_what_is_older_than_the_chan
     assert_eq!(valid, [false, true, false, false, true, false, true]);
     assert_eq!([CHANGE, CLOCK].map(|table| count(&partition.bench.store, table)), [2, 2]);
     let nodes = ["a", "b", "c"].map(|name| first(name).0);
-    let visible = |number| nodes.iter().filter(|node| partition.seen(**node, number).is_some()).count();
+    let visible = |timestamp| nodes.iter().filter(|node| partition.seen(**node, timestamp).is_some()).count();
     assert_eq!([5, 6, 10, 11, 21].map(visible), [0, 1, 1, 2, 3]);
 }
 
@@ -101,7 +101,7 @@ fn a_restored_backup_keeps_its_history_and_begins_its_change_rows_anew() {
         [false, true, false]
     );
     let nodes = ["a", "b", "c", "d", "e"].map(|name| first(name).0);
-    let visible = |number| nodes.iter().filter(|node| restored.seen(**node, number).is_some()).count();
+    let visible = |timestamp| nodes.iter().filter(|node| restored.seen(**node, timestamp).is_some()).count();
     assert_eq!([6, 11, 21, 25, 26, 31].map(visible), [1, 2, 3, 3, 4, 5]);
 }
 

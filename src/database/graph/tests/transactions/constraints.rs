@@ -1,4 +1,4 @@
-//! Feature level 4: what single operations tell, what partitions do for constraints, and states below a number.
+//! Feature level 4: reports of single operations, constraint enforcement, and snapshot cuts.
 
 use kotoba_store::graph_store::{Batch, clear_prefix};
 
@@ -36,9 +36,9 @@ impl Partition {
         self.bench.machine.take_answers()[0].1.unwrap()
     }
 
-    fn on_terms(&mut self, terms: &CommitHeader, entry: &Entry) -> Done {
+    fn apply_with_header(&mut self, header: &CommitHeader, entry: &Entry) -> Done {
         self.requests += 1;
-        self.answer(&terms.before(entry_bytes("coordinator", RequestId(self.requests), RequestId(0), entry)))
+        self.answer(&header.before(entry_bytes("coordinator", RequestId(self.requests), RequestId(0), entry)))
     }
 }
 
@@ -46,8 +46,8 @@ fn labelled() -> Extras {
     Extras { marks: Marks { labels: ["L".to_owned()].into(), ..Marks::default() }, ..Extras::default() }
 }
 
-fn after(number: u64) -> Extras {
-    Extras { after: Timestamp(number), ..Extras::default() }
+fn after(timestamp: u64) -> Extras {
+    Extras { after: Timestamp(timestamp), ..Extras::default() }
 }
 
 fn define() -> Bytes {
@@ -55,7 +55,7 @@ fn define() -> Bytes {
 }
 
 #[test]
-fn operations_and_their_repeats_say_what_they_did() {
+fn operations_and_their_retries_report_their_effect() {
     let (mut partition, john) = (Partition::current(), node_cid("John"));
     let steps = [
         (create_node("John"), Change::Created),
@@ -83,16 +83,16 @@ fn new_entries_have_these_bytes_and_are_malformed_below_their_level() {
     assert_eq!(hex::encode(define()), "01060101014c0178");
     let mut partition = Partition::new();
     let forget = entry_bytes("c", RequestId(1), RequestId(0), &Entry::Forget(attempt(1)));
-    let terms = CommitHeader { version: 1, operations: Vec::new() };
+    let header = CommitHeader { version: 1, operations: Vec::new() };
     for entry in
-        [define(), terms.before(forget), after(1).before(&request("c", 1, create_node("a")).encode())]
+        [define(), header.before(forget), after(1).before(&request("c", 1, create_node("a")).encode())]
     {
         assert_eq!(partition.apply(&entry), Effect::Operation(Err(GraphError::Malformed)));
     }
 }
 
 #[test]
-fn a_constraint_waits_for_older_locks_and_refuses_who_does_not_know_it() {
+fn a_constraint_waits_for_older_locks_and_refuses_unchecked_commits() {
     let mut partition = Partition::current();
     let lock = |age, name| Entry::Lock { holder: holder(age, HERE), writes: vec![first(name).1] };
     assert_eq!(partition.enter(&lock(1, "a")), Done::Locked);
@@ -100,7 +100,7 @@ fn a_constraint_waits_for_older_locks_and_refuses_who_does_not_know_it() {
     partition.bench.machine = GraphMachine::open(&partition.bench.store, GROUP).unwrap();
     assert_eq!(partition.enter(&lock(2, "b")), Done::Refused);
     assert_eq!(
-        partition.on_terms(&CommitHeader { version: 1, operations: Vec::new() }, &lock(3, "b")),
+        partition.apply_with_header(&CommitHeader { version: 1, operations: Vec::new() }, &lock(3, "b")),
         Done::Locked
     );
     let commit = Entry::Commit { attempt: attempt(1), at: Timestamp(5), others: Vec::new() };
@@ -109,7 +109,7 @@ fn a_constraint_waits_for_older_locks_and_refuses_who_does_not_know_it() {
 }
 
 #[test]
-fn an_operation_under_a_constraint_has_one_outcome_whoever_gives_it() {
+fn a_constrained_operation_has_exactly_one_outcome() {
     let (mut partition, plain) = (Partition::current(), Extras::default());
     let node = partition.single(1, create_node("a"), &labelled()).0.unwrap().cid;
     partition.answer(&define());
@@ -124,15 +124,15 @@ fn an_operation_under_a_constraint_has_one_outcome_whoever_gives_it() {
             assert_eq!(partition.single(id, update(), &breaks).0, Err(GraphError::Constraint));
         }
         let writes = vec![Write { place: RowKey::node(node), block, then: None }];
-        let mut terms = CommitHeader { version: 1, operations: Vec::new() };
+        let mut header = CommitHeader { version: 1, operations: Vec::new() };
         assert_eq!(
-            partition.on_terms(&terms, &Entry::Lock { holder: holder(id, HERE), writes }),
+            partition.apply_with_header(&header, &Entry::Lock { holder: holder(id, HERE), writes }),
             Done::Locked
         );
-        terms.operations.push(operation);
+        header.operations.push(operation);
         let commit = Entry::Commit { attempt: attempt(id), at: Timestamp(id), others: Vec::new() };
         assert_eq!(
-            partition.on_terms(&terms, &commit),
+            partition.apply_with_header(&header, &commit),
             Done::Decided((!is_refused_first).then_some(Timestamp(id)))
         );
         assert_eq!(partition.single(id, update(), &breaks).0.is_err(), is_refused_first);
@@ -141,11 +141,11 @@ fn an_operation_under_a_constraint_has_one_outcome_whoever_gives_it() {
 }
 
 #[test]
-fn a_target_tells_whether_it_had_ended_at_an_edges_number() {
+fn a_target_reports_its_generation_at_an_edges_timestamp() {
     let mut partition = Partition::current();
     let node = partition.bench.ok(create_node("a")).cid;
     let lives = |partition: &Partition| {
-        [0, 4, 5].map(|number| target_life(&partition.bench.store, GROUP, node, Timestamp(number)).unwrap().0)
+        [0, 4, 5].map(|timestamp| target_life(&partition.bench.store, GROUP, node, Timestamp(timestamp)).unwrap().0)
     };
     assert_eq!(lives(&partition), [1; 3]);
     let end = VersionBlock {
@@ -163,7 +163,7 @@ fn a_target_tells_whether_it_had_ended_at_an_edges_number() {
 }
 
 #[test]
-fn a_cut_holds_what_a_reader_at_its_number_saw_and_lets_the_rest_come_again() {
+fn a_cut_equals_the_snapshot_at_its_timestamp_and_lets_later_requests_execute_again() {
     let (mut partition, a) = (Partition::current(), node_cid("a"));
     let ((early, write), (_, undecided)) = (first("early"), first("undecided"));
     let created = partition.single(1, create_node("a"), &after(2));
