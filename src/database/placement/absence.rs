@@ -1,6 +1,7 @@
-//! When a member is marked absent, so that [`Plan`](super::Plan) rebuilds its replicas elsewhere, and when the mark is cleared.
+//! Absence detection: when a member is marked absent, so that [`Plan`](super::Plan) rebuilds its replicas elsewhere, and when it is
+//! unmarked.
 //!
-//! Every node keeps timers for all members, so a new leader of the meta group neither starts from zero nor inherits an opinion.
+//! Every node keeps timers for all members, so a new meta group leader neither starts from zero nor relies on its predecessor's view.
 //! Only the leader proposes marks. A wrong mark costs copying, never safety: the moves are ordinary membership changes.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ pub const DELAY: Duration = Duration::from_secs(300);
 pub const DELAY_MIN: Duration = Duration::from_secs(1);
 /// How long an absent member must be healthy before its mark is cleared, unless the delay is shorter.
 const PROBATION: Duration = Duration::from_secs(60);
-/// Each relapse doubles the probation, this often at most: a bad disk looks healthy while it holds no replica.
+/// Each relapse doubles the probation, at most this many times: a bad disk looks healthy while it holds no replica.
 const DOUBLINGS_MAX: u32 = 6;
 
 /// A member's condition, from good to bad. All but healthy members are *missing*.
@@ -32,7 +33,7 @@ pub enum Presence {
 }
 
 impl Presence {
-    /// By the health verdict alone.
+    /// The presence that follows from the health verdict alone.
     pub const fn of(sickness: Option<Sickness>) -> Self {
         match sickness {
             None => Self::Healthy,
@@ -41,9 +42,9 @@ impl Presence {
         }
     }
 
-    /// Of another node. Gossip presumes a member alive at first; that must not clear a mark.
-    pub fn of_peer(sighting: &MemberLiveness, sickness: Option<Sickness>) -> Self {
-        if sighting.health == Health::Alive && sighting.heard.is_some() {
+    /// The presence of another node. Gossip initially presumes a member alive, which must not clear a mark.
+    pub fn of_peer(liveness: &MemberLiveness, sickness: Option<Sickness>) -> Self {
+        if liveness.health == Health::Alive && liveness.heard.is_some() {
             Self::of(sickness)
         } else {
             Self::Down
@@ -61,7 +62,7 @@ pub struct Observation<'a> {
     pub presence: BTreeMap<PeerId, Presence>,
 }
 
-/// Why no mark may change.
+/// Why no absence mark may change now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     ObserverSick,
@@ -107,14 +108,14 @@ impl Observation<'_> {
     }
 }
 
-/// A change of a mark.
+/// A change of an absence mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Absent(PeerId),
     Returned(PeerId),
 }
 
-/// One node's timers.
+/// One node's absence timers for all members.
 #[derive(Debug)]
 pub struct AbsenceDetector {
     /// `None`: marks are only cleared.
@@ -124,9 +125,9 @@ pub struct AbsenceDetector {
 
 #[derive(Debug, Default)]
 struct Timers {
-    /// Time missing less time healthy, so that a crash loop adds up and occasional restarts do not.
+    /// Time missing minus time healthy, so that a crash loop adds up and occasional restarts do not.
     missing: Duration,
-    /// Time healthy without a break.
+    /// Uninterrupted time healthy.
     healthy: Duration,
     is_marked: bool,
     /// Marks cleared since the member was last healthy for long.

@@ -1,4 +1,4 @@
-//! Time anchors: what converts between transaction timestamps and wall-clock time.
+//! Time anchors, which convert between transaction timestamps and wall-clock time.
 //!
 //! Timestamps advance by one per microsecond of the oracle's monotonic clock, so no ordering depends on the time of day. An anchor
 //! pairs a timestamp with the time at which it was issued, and holds until the next one.
@@ -8,7 +8,7 @@ use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Anchors that are kept. Beyond it the oldest goes, and its timestamps have no time any more.
+/// The most anchors that are kept. Beyond that the oldest is dropped, and its timestamps can no longer be converted.
 const ANCHORS_MAX: usize = 4096;
 
 /// A timestamp and its wall-clock time.
@@ -20,7 +20,7 @@ pub struct TimeAnchor {
     pub unix_micros: u64,
 }
 
-/// Anchors by rising timestamp.
+/// Anchors in ascending order of timestamp.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TimeAnchors(Vec<TimeAnchor>);
 
@@ -39,19 +39,19 @@ impl TimeAnchors {
         self.0.len() <= ANCHORS_MAX && self.0.is_sorted_by(|one, next| one.timestamp < next.timestamp)
     }
 
-    /// All of them.
+    /// All anchors.
     #[must_use]
     pub fn as_slice(&self) -> &[TimeAnchor] {
         &self.0
     }
 
-    /// Whether there is none.
+    /// Whether there is no anchor.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// When the first timestamp was issued, in microseconds since 1970. `None` if there is no anchor, or the first may be gone.
+    /// When the first timestamp was issued, in microseconds since 1970. `None` if there is no anchor, or the first may have been dropped.
     #[must_use]
     pub fn origin(&self) -> Option<u64> {
         self.0.first().filter(|_| self.0.len() < ANCHORS_MAX).map(|anchor| anchor.unix_micros)
@@ -64,13 +64,13 @@ impl TimeAnchors {
         Some(anchor.unix_micros.saturating_add(timestamp - anchor.timestamp))
     }
 
-    /// The timestamp that was current at a time. Where the wall clock has shown it twice, the later anchor wins. Where it never did, as
-    /// during downtime, it is the last timestamp of the span that ended closest before.
+    /// The timestamp that was current at a wall-clock time. If the clock showed that time twice, the later anchor wins. If no span
+    /// covers it, as during downtime, the result is the last timestamp of the closest earlier span.
     #[must_use]
     pub fn timestamp_at(&self, unix_micros: u64) -> Option<u64> {
-        let candidates = self.0.iter().enumerate().rev().filter_map(|(place, anchor)| {
+        let candidates = self.0.iter().enumerate().rev().filter_map(|(index, anchor)| {
             let timestamp = anchor.timestamp.saturating_add(unix_micros.checked_sub(anchor.unix_micros)?);
-            let within = self.0.get(place + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1));
+            let within = self.0.get(index + 1).map_or(timestamp, |next| timestamp.min(next.timestamp - 1));
             Some((timestamp - within, within))
         });
         candidates.min_by_key(|(overshoot, _)| *overshoot).map(|(_, timestamp)| timestamp)
@@ -84,7 +84,7 @@ impl TimeAnchors {
         })
     }
 
-    /// The timestamp that is a period older than `now`. Skipped timestamps are no time.
+    /// The timestamp that is `period` older than `now`. Skipped timestamps do not count as elapsed time.
     #[doc(hidden)]
     #[must_use]
     pub fn before(&self, now: u64, period: u64) -> u64 {
@@ -93,7 +93,7 @@ impl TimeAnchors {
         })
     }
 
-    /// What `now` would be if no timestamp had been skipped since an earlier one.
+    /// What `now` would be if no timestamp had been skipped since `since`.
     #[doc(hidden)]
     #[must_use]
     pub fn without_skips(&self, since: u64, now: u64) -> u64 {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn skipped_timestamps_are_no_age() {
+    fn skipped_timestamps_do_not_count_as_elapsed_time() {
         let anchor = |(timestamp, unix_micros)| TimeAnchor { timestamp, unix_micros };
         // 120 to 200 are skipped. Downtime of 9,000 follows 300.
         let anchors = TimeAnchors::from_iter([(100, 5000), (200, 5020), (300, 14_120)].map(anchor));

@@ -1,7 +1,7 @@
-//! Even shares. The ring spreads 64 partitions unevenly, and the busiest node sets a cluster's capacity.
+//! Load balancing of replicas and leaders. The ring spreads 64 partitions unevenly, and the busiest node limits a cluster's capacity.
 //!
-//! Both functions start from the ring's proposal and move as little as they can. They depend on nothing but their arguments, so
-//! every node gets the same result, and moves that are under way do not change where replicas go.
+//! Both functions start from the ring's proposal and move as little as they can. They are pure, so every node gets the same result, and
+//! moves in progress do not change the targets.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +16,13 @@ use super::{MetaState, PartitionMap};
 use crate::GroupIdExt as _;
 use kotoba_consensus::raft::PeerId;
 
-/// Fewer partitions stay where the ring puts them: each is too large a share to balance with.
+/// With fewer partitions the ring's placement is kept: each partition is too large a share to balance with.
 const BALANCED_PARTITIONS_MIN: u32 = 32;
-/// Willing nodes from which on the oracle's node leads no partition. The others then lead at most a seventh more.
+/// With at least this many willing nodes, the oracle's node leads no partition. The others then lead at most a seventh more.
 #[cfg(any(feature = "node", test))]
 const DEDICATED_ORACLE_NODES: usize = 8;
 
-/// The partitions of each node, by their numbers.
+/// The partition indexes of each node.
 struct Shares(BTreeMap<PeerId, BTreeSet<usize>>);
 
 impl Shares {
@@ -56,12 +56,12 @@ impl Shares {
     }
 }
 
-/// Earlier versions follow the ring, and would undo every move.
+/// Whether balancing applies. Earlier releases follow the ring, and would undo every move.
 pub(super) fn is_balanced(map: &PartitionMap, level: FeatureLevel) -> bool {
     level >= FeatureLevel::CHANGE_ROWS && map.partition_count >= bound!(BALANCED_PARTITIONS_MIN)
 }
 
-/// Evens out the voters of all partitions, without crowding any partition into fewer zones.
+/// Balances the voters of all partitions, without reducing any partition's spread over zones.
 pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
     let mut shares = Shares::empty(state.voting().map(|(peer, _)| peer));
     for (partition, peers) in voters.iter().enumerate() {
@@ -73,11 +73,11 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
     while let Some(pair @ [donor, recipient]) = shares.worst_pair(&stuck) {
         let keeps_spread = |partition: &usize| {
             let staying = voters[*partition].iter().filter(|peer| **peer != donor);
-            let crowd =
+            let zone_load =
                 |of| staying.clone().filter(|peer| zone(of).is_some() && zone(**peer) == zone(of)).count();
-            crowd(recipient) <= crowd(donor)
+            zone_load(recipient) <= zone_load(donor)
         };
-        // Rendezvous hashing: with other members, a recipient mostly takes the same partitions again.
+        // Rendezvous hashing: after a membership change, a recipient mostly gets the same partitions again.
         let rank = |partition: &usize| xxh3_64_with_seed(name(recipient).0.as_bytes(), *partition as u64);
         let movable = shares.0[&donor].difference(&shares.0[&recipient]).copied().filter(keeps_spread);
         let Some(partition) = movable.min_by_key(rank) else {
@@ -89,7 +89,7 @@ pub(super) fn balance_replicas(state: &MetaState, voters: &mut [Vec<PeerId>]) {
     }
 }
 
-/// The node that should lead each group: its first willing voter, or another one where that evens out the shares.
+/// The node that should lead each group: its first willing voter, or another one if that improves the balance.
 ///
 /// A lone partition and the timestamp oracle share a node, so that a transaction there sends no request to another.
 /// In a large cluster the oracle's node leads no partition, because it serves the timestamp requests of all others.
@@ -145,7 +145,7 @@ pub fn preferred_leaders(
     leaders
 }
 
-/// Evens out the leaders of some groups, each of which begins with its first candidate.
+/// Balances the leaders of some groups, starting from each group's first candidate.
 #[cfg(any(feature = "node", test))]
 fn balance_leaders(
     groups: &[kotoba_consensus::raft::GroupId],
@@ -169,7 +169,7 @@ fn balance_leaders(
     }
 }
 
-/// The shortest chain of hand-overs that takes one leadership from a donor and gives one to a recipient.
+/// The shortest chain of leadership transfers that takes one leadership from a donor and gives one to a recipient.
 #[cfg(any(feature = "node", test))]
 fn augmenting_path(
     shares: &Shares,

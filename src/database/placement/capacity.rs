@@ -1,4 +1,4 @@
-//! What the members' disks have room for: whether a new replica fits, and when full disks must keep a group alive.
+//! Disk capacity checks: whether a new replica fits, and when full disks must keep a group available.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -8,17 +8,17 @@ use super::{GroupDescriptor, MetaState};
 use crate::{GroupIdExt as _, PeerIdExt as _};
 use kotoba_consensus::raft::PeerId;
 
-/// What a replica needs while it arrives, as a multiple of its tables: its snapshot is a file too, and is not compressed.
+/// The space that an incoming replica needs, as a multiple of its tables: its snapshot is a file too, and is not compressed.
 const ARRIVAL_FACTOR: u64 = 4;
 
-/// What a node reports of its disk.
+/// A node's report of its disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capacity {
     /// The bytes of its replicas.
     pub stored_bytes: u64,
-    /// What it can take beside them, its reserve and its log.
+    /// The bytes that are free beyond its replicas, its reserve and its log.
     pub spare_bytes: u64,
-    /// It has reached its reserve, and takes no new data.
+    /// The disk has reached its reserve, and accepts no new data.
     pub is_full: bool,
 }
 
@@ -41,7 +41,7 @@ impl Capacities {
         self.0.iter().filter(|(peer, _)| !peer.is_tie_breaker()).filter_map(average).max()
     }
 
-    /// Whether a node has room for so many arriving replicas of a size. `None`: a report is missing.
+    /// Whether a node has room for this many incoming replicas of this size. `None`: a report is missing.
     #[must_use]
     pub fn fits(&self, peer: PeerId, replicas: usize, partition_bytes: Option<u64>) -> Option<bool> {
         if peer.is_tie_breaker() || mutant!(RebuildIgnoresDiskSpace) {
@@ -52,8 +52,8 @@ impl Capacities {
         Some(!capacity.is_full && capacity.spare_bytes > needed)
     }
 
-    /// The members with full disks, if a group has no majority without them. They then go on from their reserves, and their
-    /// partitions take no new data.
+    /// The members with full disks, if a group has no quorum without them. They then keep running on their reserves, and their
+    /// partitions accept no new data.
     #[must_use]
     pub fn needed_though_full(&self, state: &MetaState, silent: &BTreeSet<PeerId>) -> BTreeSet<PeerId> {
         let is_full = |peer: &PeerId| {

@@ -1,9 +1,8 @@
-//! The bytes of the meta group: its state in snapshots and answers to joining nodes, its commands
-//! in the log.
+//! The encoding of the meta group's state (in snapshots and responses to joining nodes) and of its commands (in the log).
 //!
-//! A version byte, then postcard. What is decoded is checked before anyone sees it: bytes that a
-//! remote or a disk chose give an error, never a state that breaks its own promises. States of earlier
-//! versions are read ([`version_1`]); commands have had one version, to which new ones are added.
+//! The format is a version byte, then postcard. Decoding validates: bad bytes from a peer or a disk give an error, never a state that
+//! violates its invariants. States of earlier versions can be read ([`version_1`]). Commands have one version, to which new variants
+//! are added.
 
 mod version_1;
 
@@ -29,20 +28,20 @@ use crate::tie_breaker::serial;
 use kotoba_consensus::raft::GroupId;
 
 const STATE_VERSION: u8 = 2;
-/// The same, and the zones behind it: written only where there are any.
+/// The same format followed by the zones. Written only if there are any.
 const STATE_VERSION_WITH_ZONES: u8 = 3;
 const COMMAND_VERSION: u8 = 1;
-/// Numbers that are given out one by one never get here: they leave room to count on.
-const NUMBER_MAX: u64 = u64::MAX >> 1;
+/// The highest valid value of a counter. Counting never gets here, and a decoded counter cannot overflow when it is incremented.
+const COUNTER_MAX: u64 = u64::MAX >> 1;
 
-/// Why bytes stand for no state or command.
+/// Why a state or command cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
-    /// They begin with a version that is not known here.
+    /// The version byte is unknown or missing.
     Version(Option<u8>),
-    /// They are not what that version writes.
+    /// The bytes do not match that version's format.
     Malformed,
-    /// They say what cannot be: the text names what.
+    /// The decoded value violates this invariant.
     Contradiction(&'static str),
 }
 
@@ -60,7 +59,7 @@ impl fmt::Display for DecodeError {
 impl core::error::Error for DecodeError {}
 
 impl MetaState {
-    /// The bytes that stand for this state. Equal states have equal bytes.
+    /// Encodes the state. Equal states have equal encodings.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         match self.zones.is_empty() {
@@ -69,10 +68,10 @@ impl MetaState {
         }
     }
 
-    /// The state that `bytes` stand for.
+    /// Decodes a state.
     ///
     /// # Errors
-    /// Where they stand for none.
+    /// If the bytes are not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let state: Self = match bytes.first() {
             Some(&version_1::VERSION) => decode::<version_1::State>(version_1::VERSION, bytes)?.into(),
@@ -87,7 +86,7 @@ impl MetaState {
         };
         if [state.next_peer, state.next_replica, state.map.epoch]
             .into_iter()
-            .any(|number| number > NUMBER_MAX)
+            .any(|number| number > COUNTER_MAX)
         {
             return Err(DecodeError::Contradiction("a number is out of range"));
         }
@@ -95,13 +94,13 @@ impl MetaState {
         Ok(state)
     }
 
-    /// A number that differs where states differ, to be compared between replicas.
+    /// A hash of the state, for comparing replicas.
     #[must_use]
     pub fn digest(&self) -> u128 {
         xxh3_128(&self.encode())
     }
 
-    /// What every state promises; [`MetaState::apply`] keeps it.
+    /// Checks the invariants of the state, which [`MetaState::apply`] preserves.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         self.check_members()?;
         check_map_shape(&self.map, self.replication_factor)?;
@@ -130,8 +129,8 @@ impl MetaState {
         if names.is_empty() || names.len() + self.announced.len() > NODES_MAX {
             return Err("no active member, or too many");
         }
-        let is_there = |(node, zone): (&NodeId, &String)| names.contains(node) && is_zone(zone);
-        if !self.zones.iter().all(is_there) {
+        let is_valid_zone = |(node, zone): (&NodeId, &String)| names.contains(node) && is_zone(zone);
+        if !self.zones.iter().all(is_valid_zone) {
             return Err("a zone's name is not valid, or it is nobody's");
         }
         if self.voting().next().is_none() {
@@ -161,7 +160,7 @@ impl MetaState {
                     return Err("a replica lives in no member");
                 }
                 let is_retired = group.retired.contains(place);
-                // One that is let go of may have its successor beside it.
+                // A retired replica may share its peer with a successor that is still being added.
                 let stays = group.replica_at(place.peer).is_some_and(|at| !group.changing.contains(&at));
                 if (!is_retired && !peers.insert(place.peer)) || (is_retired && stays) {
                     return Err("two replicas of a group live in one member");
@@ -219,16 +218,16 @@ fn check_map_shape(map: &PartitionMap, replication_factor: u32) -> Result<(), &'
 }
 
 impl MetaCommand {
-    /// The bytes that stand for this command in the log.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(COMMAND_VERSION, self)
     }
 
-    /// The command that `bytes` stand for.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// Where they stand for none.
+    /// If the bytes are not a valid command.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let command: Self = decode(COMMAND_VERSION, bytes)?;
         let members = match &command {

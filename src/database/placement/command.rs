@@ -1,4 +1,4 @@
-//! What can be asked of the meta group, and how it answers.
+//! The meta group's commands and their outcomes.
 
 use alloc::{string::String, vec::Vec};
 use core::fmt;
@@ -8,75 +8,70 @@ use serde::{Deserialize, Serialize};
 use super::{Incarnation, MOVES_PER_NODE_MAX, MemberRole, NODES_MAX, NodeId};
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
-/// A change of the meta group's state, as it enters the log. New commands are added at the end: the
-/// place in this list is their number in the log.
+/// A log entry that changes the meta group's state. Add new variants at the end: the variant index is stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MetaCommand {
-    /// A known node came back with a new data directory. Answered by [`MetaOutcome::Member`],
-    /// however often it is repeated.
+    /// Replaces the data directory of a known node. Idempotent; the outcome is [`MetaOutcome::Member`].
     ReplaceNode {
         /// The node.
         node_id: NodeId,
-        /// Where it is reached now.
+        /// Its current address.
         address: String,
         /// Its new data directory.
         incarnation: Incarnation,
     },
-    /// A member is reached at another address.
+    /// Changes a member's address.
     UpdateAddress {
         /// The member.
         peer: PeerId,
         /// Its new `HOST:PORT`.
         address: String,
     },
-    /// A group's committed members: what it no longer holds need not be remembered. Found in old logs;
-    /// [`MetaCommand::Settled`] says more.
+    /// Reports a group's committed members, so that other retired replicas can be dropped from the map. It occurs in old logs, and is
+    /// superseded by [`MetaCommand::Settled`].
     GroupChanged {
         /// The group.
         group: GroupId,
         /// Its voters and learners.
         members: Vec<ReplicaId>,
     },
-    /// An operator expects a node: it may join from this address only.
+    /// Announces a node on behalf of an operator. The node may join only from this address.
     AnnounceNode {
         /// Its name.
         node_id: NodeId,
         /// Its `HOST:PORT`.
         address: String,
-        /// What it will be there for.
+        /// Its future role.
         role: MemberRole,
     },
-    /// A new node joins. Answered by [`MetaOutcome::Member`], however often it is repeated.
+    /// Adds a new node. Idempotent; the outcome is [`MetaOutcome::Member`].
     AddNode {
         /// Its name.
         node_id: NodeId,
-        /// Where it is reached.
+        /// Its address.
         address: String,
         /// Its data directory.
         incarnation: Incarnation,
     },
-    /// An operator wants a node to do something else. To let one leave that was only announced takes
-    /// the announcement back.
+    /// Changes a node's role on behalf of an operator. Assigning `Leaving` to a node that was only announced withdraws the announcement.
     AssignRole {
         /// The node.
         node_id: NodeId,
-        /// What it is there for from now on.
+        /// Its new role.
         role: MemberRole,
-        /// Copies of each partition the operator is content with, where fewer nodes are left than the
-        /// replication factor asks for.
+        /// The fewest copies of each partition that the operator accepts, if fewer nodes remain than the replication factor.
         copies_min: u32,
     },
-    /// The next step towards the members that the ring proposes for a group: one voter in, one out, or
-    /// other learners.
+    /// The next step towards a group's target placement: adds at most one voter and removes at most one, or changes the learners.
     Place {
         /// The group.
         group: GroupId,
-        /// Where its voters should be, the preferred leader first.
+        /// The peers of its desired voters, the preferred leader first.
         voters: Vec<PeerId>,
-        /// Where its learners should be.
+        /// The peers of its desired learners.
         learners: Vec<PeerId>,
     },
-    /// A group has committed these members.
+    /// Reports that a group has committed this configuration.
     Settled {
         /// The group.
         group: GroupId,
@@ -85,33 +80,33 @@ pub enum MetaCommand {
         /// Its learners.
         learners: Vec<ReplicaId>,
     },
-    /// A node that shall leave holds nothing any more: it is a member no longer.
+    /// Removes a leaving node that no longer holds any replica.
     RemoveNode {
         /// The member.
         peer: PeerId,
     },
-    /// A replica is out of service for good: its node gets a new one in its place, which knows nothing.
+    /// Replaces a permanently failed replica with a new, empty one on the same node.
     ReplaceReplica {
         /// The group.
         group: GroupId,
-        /// The replica that ends.
+        /// The replica to replace.
         replica: ReplicaId,
     },
-    /// A member says where it is.
+    /// Sets a member's zone.
     AssignZone {
         /// The member.
         node_id: NodeId,
-        /// What may fail together with it; empty where that is not known.
+        /// Its failure domain; empty if unknown.
         zone: String,
     },
 }
 
-/// What a command did.
+/// The result of applying a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MetaOutcome {
-    /// The data directory is this member: now, or since an earlier, equal command.
+    /// The data directory is this member, through this command or an earlier duplicate.
     Member(PeerId),
-    /// The state is as the command says: now, or since an earlier one.
+    /// The command has taken effect, now or earlier.
     Done,
     /// The state is unchanged, and repeating the command will not help.
     Refused(MetaRefusal),
@@ -120,7 +115,7 @@ pub enum MetaOutcome {
 /// Why a command was refused. The state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MetaRefusal {
-    /// No member has this node id, and none was announced under it.
+    /// No member or announced node has this node id.
     UnknownNode,
     /// The data directory was replaced by a newer one of its node.
     Superseded,
@@ -128,36 +123,36 @@ pub enum MetaRefusal {
     Removed,
     /// The data directory belongs to another node: it was copied, or the node renamed.
     OtherNodesDirectory,
-    /// No active member has this number.
+    /// No active member has this peer id.
     UnknownPeer,
     /// There is no such group.
     UnknownGroup,
     /// The address is empty or too long.
     InvalidAddress,
-    /// The name cannot be a node id.
+    /// The name is not a valid node id.
     InvalidName,
     /// Another member has the name.
     NameTaken,
     /// The node was announced at another address.
     AnnouncedElsewhere,
-    /// The cluster has as many nodes as it may.
+    /// The cluster has the maximum number of nodes.
     TooManyNodes,
-    /// The cluster remembers as many data directories as it may.
+    /// The cluster has recorded the maximum number of data directories.
     TooManyMembers,
-    /// Nobody would be left whose replicas vote.
+    /// No voting node would remain.
     LastNode,
-    /// Fewer nodes would be left than each partition should have copies.
+    /// Fewer nodes would remain than each partition needs copies.
     TooFewNodes {
-        /// Nodes left whose replicas vote.
+        /// The voting nodes that would remain.
         left: u32,
-        /// Copies each partition should have.
+        /// The copies that each partition needs.
         copies: u32,
     },
-    /// The group has not taken in its last change yet.
+    /// The group has not committed its previous membership change yet.
     GroupMoving,
-    /// A node takes part in as many moves as it may.
+    /// A node already takes part in the maximum number of moves.
     NodeBusy,
-    /// More than one voter would come, or go, at once.
+    /// More than one voter would be added, or removed, at once.
     NotOneStep,
     /// The group would have fewer voters than it could.
     TooFewVoters {
@@ -166,11 +161,11 @@ pub enum MetaRefusal {
         /// Voters it could have.
         possible: u32,
     },
-    /// A node is named twice, or one whose role is another, or a node would not follow the meta group.
+    /// A node is listed twice, has another role, or would be dropped from the meta group.
     Misplaced,
-    /// The node is not to leave, or still takes part in this many groups.
+    /// The node is not leaving, or still takes part in some groups.
     StillNeeded {
-        /// Groups.
+        /// The number of those groups.
         groups: u32,
     },
 }

@@ -1,7 +1,7 @@
-//! The first state of a cluster, computed by each of its first nodes alone.
+//! Cluster bootstrap: the initial state, which each founding node computes independently.
 //!
-//! Bootstrap needs no leader: every node gathers the same *set* of members and computes the same
-//! state from it, whatever order it learnt them in.
+//! Bootstrap needs no leader: every node collects the same *set* of members and computes the same state from it, in whatever order it
+//! learned of them.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use super::{
 };
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
-/// Tells the places of the meta group's replicas from those of a partition, whose key is 4 bytes.
+/// The meta group's key on the ring. It differs from every partition's key, which has 4 bytes.
 pub(super) const META_RING_KEY: &[u8] = b"meta group";
 const CLUSTER_ID_SEED: u64 = 0x6b6f_746f_6261_0004;
 
@@ -35,12 +35,12 @@ pub struct GenesisMember {
     pub incarnation: Incarnation,
 }
 
-/// Why a cluster cannot begin like this.
+/// Why a cluster cannot be bootstrapped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GenesisError {
     /// There is no node, or there are more than [`NODES_MAX`].
     NodeCount(usize),
-    /// A name cannot be a node id.
+    /// A name is not a valid node id.
     InvalidName(NodeId),
     /// Two nodes have the same name.
     SameName(NodeId),
@@ -77,14 +77,14 @@ impl fmt::Display for GenesisError {
 impl core::error::Error for GenesisError {}
 
 impl MetaState {
-    /// The first state of a cluster of these members, in whatever order they are given.
+    /// The initial state of a cluster of these members, independent of their order.
     ///
-    /// Peers are numbered from 1 in order of the node ids. The meta group has all nodes as its
-    /// members, at most [`META_VOTERS_MAX`] of them vote; each partition has `min(replication_factor, nodes)`
-    /// replicas where the ring proposes them. Replica ids are minted group by group.
+    /// Peers are numbered from 1 in order of the node ids. All nodes are members of the meta group, and at most [`META_VOTERS_MAX`] of
+    /// them vote. Each partition has `min(replication_factor, nodes)` replicas, placed by the ring. Replica ids are allocated group by
+    /// group.
     ///
     /// # Errors
-    /// Where a limit is broken or two members cannot be told apart.
+    /// If a limit is exceeded, or two members have the same name or data directory.
     pub fn genesis(
         members: &[GenesisMember],
         partition_count: u32,
@@ -98,17 +98,17 @@ impl MetaState {
         let peers: BTreeMap<&NodeId, PeerId> =
             (1..).map(PeerId).zip(&sorted).map(|(peer, member)| (&member.node_id, peer)).insert_all();
 
-        let mut mint = Mint { next: 1, peers: &peers };
+        let mut allocator = ReplicaAllocator { next: 1, peers: &peers };
         let followers = ring.nodes_for_key(META_RING_KEY, sorted.len());
         let (voters, learners) = followers.split_at(followers.len().min(META_VOTERS_MAX));
-        let mut groups = alloc::vec![mint.group(GroupId::META, voters, learners)];
+        let mut groups = alloc::vec![allocator.group(GroupId::META, voters, learners)];
         for partition in (0..partition_count).map(PartitionId) {
             let nodes = ring.nodes_for_partition(partition, replication_factor as usize);
-            groups.push(mint.group(partition.group(), &nodes, &[]));
+            groups.push(allocator.group(partition.group(), &nodes, &[]));
         }
         Ok(Self {
             cluster_id: cluster_id(&sorted),
-            next_replica: mint.next,
+            next_replica: allocator.next,
             next_peer: sorted.len() as u64 + 1,
             members: (1..).map(PeerId).zip(sorted.into_iter().map(Member::first)).insert_all(),
             announced: BTreeMap::new(),
@@ -131,12 +131,12 @@ impl Member {
     }
 }
 
-struct Mint<'a> {
+struct ReplicaAllocator<'a> {
     next: u64,
     peers: &'a BTreeMap<&'a NodeId, PeerId>,
 }
 
-impl Mint<'_> {
+impl ReplicaAllocator<'_> {
     fn group(&mut self, group: GroupId, voters: &[&NodeId], learners: &[&NodeId]) -> GroupDescriptor {
         let (replicas, learners) = (self.places(voters), self.places(learners));
         GroupDescriptor { group, replicas, learners, retired: Vec::new(), changing: Vec::new() }
@@ -150,9 +150,8 @@ impl Mint<'_> {
     }
 }
 
-/// Names the cluster after its first members. It tells clusters apart that were never meant to
-/// meet; nobody gains anything by forging it (mutual TLS decides who may speak), so the hash needs
-/// no cryptographic strength.
+/// Derives the cluster id from the founding members. The id only keeps unrelated clusters apart. Forging it gains nothing, because
+/// mutual TLS authenticates peers, so the hash need not be cryptographic.
 fn cluster_id(sorted: &[&GenesisMember]) -> ClusterId {
     let mut bytes = Vec::new();
     for member in sorted {

@@ -1,10 +1,10 @@
-//! Which members are alive: failure detection by gossip of heartbeat counters.
+//! Failure detection by gossip of heartbeat counters.
 //!
-//! Every node counts its heartbeats and sends them to the others. Now and then it exchanges all counts that it knows with a few
-//! of them, and sooner where a heartbeat is overdue. So a member is alive as long as somebody hears it, also for those whose link
-//! to it is broken. Only a higher count is news: rumours of a dead member end.
+//! Every node counts its heartbeats and sends them to the others. Periodically, and sooner if a heartbeat is overdue, it exchanges all
+//! counters that it knows with a few peers. So a member counts as alive while any node hears it, even for nodes whose link to it is
+//! broken. Only a higher counter refreshes a member, so gossip about a dead member dies out.
 //!
-//! The meta group says who is a member. No election or commit depends on what is found here; replicas move only through
+//! Membership comes from the meta group. No election or commit depends on this detector, and replicas move only through
 //! [`absence`](super::absence).
 
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use kotoba_consensus::raft::PeerId;
 
-/// Members that are asked in a round.
+/// The number of members that are polled in a round.
 const FANOUT: usize = 3;
 
 /// The intervals and time-outs.
@@ -20,13 +20,13 @@ const FANOUT: usize = 3;
 pub struct Timing {
     pub heartbeat: Duration,
     pub gossip: Duration,
-    /// Between two looks for failed members.
+    /// The interval between checks for failed members.
     pub detection: Duration,
     pub suspect_after: Duration,
     pub fail_after: Duration,
 }
 
-/// How a member is, from good to bad.
+/// A member's health, from good to bad.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     #[default]
@@ -45,12 +45,12 @@ impl Health {
     }
 }
 
-/// The way from this node to a member.
+/// The state of the link from this node to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
     Down,
     Up,
-    /// The member may not know gossip. The standing link counts as its heartbeat.
+    /// The member may not support gossip. The open link counts as its heartbeat.
     UpWithoutGossip,
 }
 
@@ -62,7 +62,7 @@ pub struct Heartbeat {
     pub age: Duration,
 }
 
-/// What nodes tell each other. It may be lost, late or repeated.
+/// A gossip message. It may be lost, delayed or duplicated.
 #[derive(Clone, Debug)]
 pub struct Message {
     pub heartbeats: Vec<Heartbeat>,
@@ -73,9 +73,9 @@ pub struct Message {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemberLiveness {
     pub health: Health,
-    /// When it was last known to be alive, unless that was before `since`.
+    /// When the member was last known to be alive, unless that was before `since`.
     pub heard: Option<Duration>,
-    /// Since when this node knows it as a member.
+    /// When this node learned of the member.
     since: Duration,
     count: u64,
 }
@@ -86,15 +86,15 @@ impl MemberLiveness {
     }
 }
 
-/// One node's part. Times count from its start.
+/// One node's gossip state. Times are measured from the node's start.
 #[derive(Debug)]
 pub struct Gossip {
     own: PeerId,
     timing: Timing,
     count: u64,
     others: BTreeMap<PeerId, MemberLiveness>,
-    /// Members are asked in turn: this one last.
-    asked: PeerId,
+    /// The member that was polled last. Members are polled round-robin.
+    last_polled: PeerId,
     next_heartbeat: Duration,
     next_round: Duration,
     next_detection: Duration,
@@ -108,7 +108,7 @@ impl Gossip {
             timing,
             count: 0,
             others: BTreeMap::new(),
-            asked: own,
+            last_polled: own,
             next_heartbeat: now,
             next_round: now,
             next_detection: now,
@@ -119,7 +119,7 @@ impl Gossip {
         &self.others
     }
 
-    /// Time has passed, and these are the other members. Returns what to send.
+    /// Advances the time. `links` lists all other members. Returns the messages to send.
     pub fn tick(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
         self.others.retain(|peer, _| links.contains_key(peer));
         for (&peer, &link) in links {
@@ -129,16 +129,16 @@ impl Gossip {
                 other.heard = Some(now);
             }
         }
-        self.judge(now);
-        self.speak(now, links)
+        self.update_health(now);
+        self.outgoing_messages(now, links)
     }
 
-    /// A message has arrived. Returns the answer.
+    /// Handles a message, and returns the reply.
     pub fn receive(&mut self, now: Duration, from: PeerId, message: &Message) -> Option<Message> {
         self.others.get_mut(&from)?.heard = Some(now);
         for &Heartbeat { peer, count, age } in &message.heartbeats {
             if peer == self.own {
-                // After a restart it goes on above what the others remember.
+                // After a restart, the counter continues above the value that the others remember.
                 self.count = self.count.max(count);
             } else if let Some(other) = self.others.get_mut(&peer).filter(|other| count > other.count) {
                 other.count = count;
@@ -148,7 +148,7 @@ impl Gossip {
         message.asks.then(|| Message { heartbeats: self.all(now), asks: false })
     }
 
-    fn judge(&mut self, now: Duration) {
+    fn update_health(&mut self, now: Duration) {
         let Timing { detection, suspect_after, fail_after, .. } = self.timing;
         let detects = is_due(&mut self.next_detection, now, detection);
         for other in self.others.values_mut() {
@@ -163,7 +163,7 @@ impl Gossip {
         }
     }
 
-    fn speak(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
+    fn outgoing_messages(&mut self, now: Duration, links: &BTreeMap<PeerId, Link>) -> Vec<(PeerId, Message)> {
         let Timing { heartbeat, gossip, .. } = self.timing;
         let beats = is_due(&mut self.next_heartbeat, now, heartbeat);
         self.count = self.count.saturating_add(u64::from(beats));
@@ -173,12 +173,12 @@ impl Gossip {
         let is_round = is_due(&mut self.next_round, now, gossip) || self.others.values().any(is_overdue);
         let mut reachable: Vec<_> =
             links.iter().filter(|(_, link)| **link == Link::Up).map(|(peer, _)| *peer).collect();
-        reachable.sort_by_key(|peer| *peer <= self.asked);
+        reachable.sort_by_key(|peer| *peer <= self.last_polled);
         let mut messages = Vec::new();
-        for (place, peer) in reachable.into_iter().enumerate() {
-            let has_turn = is_round && place < FANOUT;
+        for (position, peer) in reachable.into_iter().enumerate() {
+            let has_turn = is_round && position < FANOUT;
             if has_turn {
-                self.asked = peer;
+                self.last_polled = peer;
             }
             if has_turn || is_overdue(&self.others[&peer]) {
                 messages.push((peer, Message { heartbeats: self.all(now), asks: true }));
@@ -194,11 +194,11 @@ impl Gossip {
     }
 
     fn all(&self, now: Duration) -> Vec<Heartbeat> {
-        let told = |(&peer, other): (&PeerId, &MemberLiveness)| {
+        let to_heartbeat = |(&peer, other): (&PeerId, &MemberLiveness)| {
             let age = other.heard.map_or(Duration::MAX, |heard| now.saturating_sub(heard));
             Heartbeat { peer, count: other.count, age }
         };
-        self.others.iter().map(told).chain([self.heartbeat()]).collect()
+        self.others.iter().map(to_heartbeat).chain([self.heartbeat()]).collect()
     }
 }
 

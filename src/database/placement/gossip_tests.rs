@@ -17,52 +17,52 @@ const TIMING: Timing = Timing {
 struct Net {
     nodes: Vec<Gossip>,
     now: Duration,
-    under_way: Vec<(PeerId, PeerId, Message)>,
+    in_flight: Vec<(PeerId, PeerId, Message)>,
 }
 
 impl Net {
     fn new(nodes: u64) -> Self {
         let nodes = (0..nodes).map(|own| Gossip::new(PeerId(own), TIMING)).collect();
-        let mut net = Self { nodes, now: Duration::ZERO, under_way: Vec::new() };
+        let mut net = Self { nodes, now: Duration::ZERO, in_flight: Vec::new() };
         assert_eq!(net.run(20, |_, _| false), [Alive]);
         net
     }
 
-    /// Returns all that node 0 has thought of node 1 meanwhile. Messages are lost without a link going down.
+    /// Returns the distinct health states that node 0 has assigned to node 1. Messages are lost without a link going down.
     fn run(&mut self, seconds: u32, is_lost: fn(u64, u64) -> bool) -> Vec<Health> {
-        let mut thought = BTreeSet::new();
+        let mut observed = BTreeSet::new();
         let all = (0..self.nodes.len() as u64).map(PeerId);
         for _ in 0..seconds * 4 {
             self.now += Duration::from_millis(250);
-            for (from, to, message) in core::mem::take(&mut self.under_way) {
+            for (from, to, message) in core::mem::take(&mut self.in_flight) {
                 if !is_lost(from.0, to.0) && !is_lost(to.0, from.0) {
                     let answer = self.nodes[to.0 as usize].receive(self.now, from, &message);
-                    self.under_way.extend(answer.map(|answer| (to, from, answer)));
+                    self.in_flight.extend(answer.map(|answer| (to, from, answer)));
                 }
             }
             for node in &mut self.nodes {
                 let links =
                     all.clone().filter(|peer| *peer != node.own).map(|peer| (peer, Link::Up)).collect();
                 let sent = node.tick(self.now, &links);
-                self.under_way.extend(sent.into_iter().map(|(to, message)| (node.own, to, message)));
+                self.in_flight.extend(sent.into_iter().map(|(to, message)| (node.own, to, message)));
             }
-            thought.insert(self.nodes[0].others[&PeerId(1)].health);
+            observed.insert(self.nodes[0].others[&PeerId(1)].health);
         }
-        thought.into_iter().collect()
+        observed.into_iter().collect()
     }
 }
 
 #[test]
 fn silence_becomes_suspicion_then_failure_and_ends_with_a_heartbeat() {
     let mut net = Net::new(5);
-    for (seconds, thought) in [
+    for (seconds, observed) in [
         (2, &[Alive][..]),
         (2, &[Alive, Suspected]),
         (10, &[Suspected]),
         (6, &[Suspected, Failed]),
         (60, &[Failed]),
     ] {
-        assert_eq!(net.run(seconds, |node, _| node == 1), thought, "until {:?}", net.now);
+        assert_eq!(net.run(seconds, |node, _| node == 1), observed, "until {:?}", net.now);
     }
     net.run(2, |_, _| false);
     assert_eq!(net.run(20, |_, _| false), [Alive]);
@@ -85,7 +85,7 @@ fn a_restarted_member_is_heard_of_through_others() {
 }
 
 #[test]
-fn an_old_heartbeat_is_no_news_to_a_restarted_node() {
+fn a_restarted_node_ignores_an_old_heartbeat() {
     let mut net = Net::new(3);
     net.run(30, |node, _| node == 1);
     net.nodes[0] = Gossip::new(PeerId(0), TIMING);
@@ -94,7 +94,7 @@ fn an_old_heartbeat_is_no_news_to_a_restarted_node() {
 }
 
 #[test]
-fn a_member_with_longer_intervals_is_asked() {
+fn a_member_with_longer_intervals_is_polled() {
     let mut net = Net::new(20);
     net.nodes[1].timing = Timing { heartbeat: Duration::MAX, gossip: Duration::MAX, ..TIMING };
     assert_eq!(net.run(30, |_, _| false), [Alive]);
@@ -113,7 +113,7 @@ fn a_member_without_gossip_is_sent_none_and_judged_by_its_link() {
 }
 
 #[test]
-fn gossip_makes_nobody_a_member() {
+fn gossip_adds_no_member() {
     let Net { mut nodes, now, .. } = Net::new(3);
     nodes[0].tick(now, &[(PeerId(1), Link::Up)].into());
     let message = Message { heartbeats: nodes[2].all(now), asks: true };

@@ -1,4 +1,4 @@
-//! Names of nodes, partitions, clusters and data directories.
+//! The ids of nodes, partitions, clusters and data directories.
 
 use alloc::string::String;
 use core::fmt;
@@ -42,8 +42,7 @@ impl PartitionId {
     /// The Raft group that replicates this partition.
     ///
     /// # Panics
-    /// Where the number is `u32::MAX`, which no checked partition is (see
-    /// [`PARTITIONS_MAX`](kotoba_base::limits::PARTITIONS_MAX)).
+    /// If the partition is `u32::MAX`, which no validated partition is (see [`PARTITIONS_MAX`](kotoba_base::limits::PARTITIONS_MAX)).
     #[must_use]
     pub const fn group(self) -> GroupId {
         GroupId(self.0 + 1)
@@ -72,7 +71,7 @@ macro_rules! identity {
         pub struct $name(pub [u8; 16]);
 
         impl $name {
-            /// The value that 32 lower- or upper-case hexadecimal digits stand for.
+            /// Parses 32 lower- or upper-case hexadecimal digits.
             #[must_use]
             pub fn from_hex(text: &str) -> Option<Self> {
                 let digits = text.as_bytes();
@@ -98,13 +97,12 @@ macro_rules! identity {
 }
 
 identity! {
-    /// One cluster: follows from its first members, so that all of them compute the same.
+    /// Identifies a cluster. It is derived from the founding members, so that all of them compute the same id.
     ClusterId
 }
 identity! {
-    /// One data directory: random bytes drawn when it was created. A node whose directory was
-    /// wiped comes back with the same [`NodeId`] and another incarnation, by which the others know
-    /// that it forgot everything it promised.
+    /// Identifies a data directory: random bytes generated when it was created. A node whose directory was wiped returns with the same
+    /// [`NodeId`] and a new incarnation, which tells the others that it has lost its votes and acknowledgements.
     Incarnation
 }
 
@@ -132,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_survive_their_hexadecimal_form() {
+    fn ids_round_trip_through_hexadecimal() {
         let id = ClusterId([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255]);
         assert_eq!(id.to_string(), "000102030405060708090a0b0c0d0eff");
         assert_eq!(ClusterId::from_hex(&id.to_string()), Some(id));

@@ -1,14 +1,13 @@
-//! Which node holds which replica of which partition.
+//! Replica placement: which node holds which replica of which partition.
 //!
-//! Three questions, three answers, kept strictly apart:
+//! Three concerns are kept strictly separate:
 //!
-//! 1. *Which partition does a key belong to?* [`partition_of`]: a hash fixed for ever, modulo the
-//!    number of partitions. Every node and every client computes it alike.
-//! 2. *Where should a partition's replicas be?* [`HashRing`]: consistent hashing with virtual nodes
-//!    (Karger et al., 1997). The ring only **proposes**: genesis asks it once, a [`Plan`] asks it
-//!    whenever the members have changed, and then evens out the shares.
-//! 3. *Where are they?* [`PartitionMap`], kept by the meta group ([`MetaState`]) under an epoch.
-//!    The map **decides**; nobody routes by a ring computed at home.
+//! 1. *Partitioning.* [`partition_of`] maps a key to a partition: a hash that never changes, modulo the number of partitions. Every
+//!    node and client computes the same result.
+//! 2. *Desired placement.* [`HashRing`] is consistent hashing with virtual nodes (Karger et al., 1997). The ring only **proposes**:
+//!    genesis consults it once, and a [`Plan`] consults it after each membership change and then balances the result.
+//! 3. *Actual placement.* The meta group ([`MetaState`]) replicates the [`PartitionMap`], versioned by an epoch. The map is
+//!    **authoritative**: no node routes by a locally computed ring.
 //!
 //! Everything here but `manager` is pure: no clock, no randomness, no I/O, fixed iteration order.
 #![cfg_attr(not(feature = "std"), no_std)]
@@ -72,21 +71,21 @@ pub use step::next_step_by_map;
 pub use step::{next_step, next_step_towards};
 pub use tie_breaker::PeerIdExt;
 
-/// Nodes of one cluster, and of one ring. Every node is a member of the meta group, and so may be
-/// those that it is about to let go of.
+/// The most nodes in a cluster or on a ring. Every node is a member of the meta group, which may also still contain nodes that are
+/// being removed.
 pub const NODES_MAX: usize = 56;
-/// Virtual nodes one node may have on the ring.
+/// The most virtual nodes that one node may have on the ring.
 pub const VIRTUAL_NODES_MAX: usize = 4096;
-/// Replicas of one partition.
+/// The most replicas of one partition.
 pub const REPLICATION_FACTOR_MAX: u32 = 15;
-/// Voters of the meta group. More would only make its quorum slower: the other nodes are its learners.
+/// The most voters of the meta group. More would only slow down its quorum, so the other nodes are learners.
 pub const META_VOTERS_MAX: usize = 7;
-/// Partitions that come to, or go from, one node at the same time.
+/// The most partitions that move to or from one node at the same time.
 pub const MOVES_PER_NODE_MAX: usize = 4;
-/// Bytes of a node id.
+/// The most bytes in a node id.
 pub const NODE_ID_BYTES_MAX: usize = 128;
-/// Bytes of a node's address, `HOST:PORT`.
+/// The most bytes in a node's address, `HOST:PORT`.
 pub const ADDRESS_BYTES_MAX: usize = 300;
-/// Members the meta group remembers, those that were replaced included: a replaced data directory
-/// must be known for ever, so that it is refused if it turns up again.
+/// The most members that the meta group records, including replaced ones: a replaced data directory must stay known, so that it is
+/// rejected if it reappears.
 pub const MEMBERS_REMEMBERED_MAX: usize = 4096;

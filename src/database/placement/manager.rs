@@ -1,8 +1,8 @@
-//! [`PartitionManager`]: placement as an application sees it.
+//! [`PartitionManager`]: the application's view of placement.
 //!
-//! A cheap handle; clones share one view. By itself it answers from a ring that the application
-//! fills. In a running node it follows the meta group's map: then the map answers, the ring only
-//! proposes, and [`PartitionManager::rebalance`] says where the two disagree.
+//! The manager is a cheap handle, and clones share one view. Standalone, it answers from a ring that the application fills. In a
+//! running node it answers from the meta group's map; the ring then only proposes, and [`PartitionManager::rebalance`] reports where
+//! the two differ.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,24 +29,24 @@ struct View {
     replication_factor: usize,
     ring: HashRing,
     /// The committed map: the nodes of each partition in order. `None` without a cluster.
-    decided: Option<Decided>,
+    committed: Option<CommittedMap>,
     /// Calls of [`PartitionManager::rebalance`].
     rebalances: u64,
 }
 
 #[derive(Debug)]
-struct Decided {
+struct CommittedMap {
     epoch: u64,
     members: BTreeSet<NodeId>,
-    /// Those whose replicas vote: the ring proposes them.
+    /// The members whose replicas vote, which are the nodes on the ring.
     voting: BTreeSet<NodeId>,
     partitions: Vec<Vec<NodeId>>,
-    /// Where the cluster is moving each partition. Unlike the ring, this respects zones and absences, and evens out shares.
+    /// The target nodes of each partition. Unlike the ring, the targets respect zones and absences, and are balanced.
     targets: Vec<Vec<NodeId>>,
     absent: BTreeSet<PeerId>,
 }
 
-/// A placement that could not be computed.
+/// Why a placement could not be computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlacementError {
     /// The ring refused a node. Nothing changed.
@@ -73,7 +73,7 @@ impl From<RingError> for PlacementError {
 }
 
 impl PartitionManager {
-    /// A manager without nodes. Replicas are a target: with fewer nodes there are as many as nodes.
+    /// A manager without nodes. With fewer nodes than the replication factor, each node holds one replica.
     #[must_use]
     pub fn new(partition_count: NonZeroU32, replication_factor: usize) -> Self {
         let ring = HashRing::default();
@@ -82,29 +82,29 @@ impl PartitionManager {
                 partition_count,
                 replication_factor,
                 ring,
-                decided: None,
+                committed: None,
                 rebalances: 0,
             })),
         }
     }
 
-    /// Takes over what the meta group decided. An older map than the one known changes nothing.
-    /// The ring follows the members whose replicas vote: who comes is added with the default weight.
+    /// Adopts the meta group's state, unless its map is older than the known one. The ring follows the voting members, and new ones get
+    /// the default weight.
     ///
     /// # Errors
-    /// Where the ring has no room for the members; then nothing changed.
+    /// If the ring has no room for the members. Nothing changes then.
     pub fn adopt(&self, state: &MetaState) -> Result<(), PlacementError> {
         self.adopt_layout(state, &BTreeSet::new(), LayoutId::GENESIS, || Plan::of(state))
     }
 
-    /// Whether a map and these absences are what was last adopted.
+    /// Whether this epoch and these absences were the last to be adopted.
     #[cfg(feature = "node")]
     #[doc(hidden)]
     pub fn has_adopted(&self, epoch: u64, absent: &BTreeSet<PeerId>) -> bool {
         self.read()
-            .decided
+            .committed
             .as_ref()
-            .is_some_and(|decided| decided.epoch == epoch && decided.absent == *absent)
+            .is_some_and(|committed| committed.epoch == epoch && committed.absent == *absent)
     }
 
     /// How often [`PartitionManager::rebalance`] has been called.
@@ -114,7 +114,7 @@ impl PartitionManager {
         self.read().rebalances
     }
 
-    /// [`PartitionManager::adopt`] for the map of a layout, where some members are absent. `plan` is that of the whole cluster.
+    /// [`PartitionManager::adopt`] for the map of one layout, with absent members. `plan` covers the whole cluster.
     #[doc(hidden)]
     pub fn adopt_layout<'p>(
         &self,
@@ -124,41 +124,41 @@ impl PartitionManager {
         plan: impl FnOnce() -> Plan<'p>,
     ) -> Result<(), PlacementError> {
         let mut view = self.write();
-        if view.decided.as_ref().is_some_and(|decided| decided.epoch > state.map.epoch) {
+        if view.committed.as_ref().is_some_and(|committed| committed.epoch > state.map.epoch) {
             return Ok(());
         }
-        let mut decided = Decided::of(state);
+        let mut committed = CommittedMap::of(state);
         let mut ring = view.ring.clone();
-        let before = view.decided.as_ref().map(|before| &before.voting);
-        let left = before.into_iter().flatten().filter(|node| !decided.voting.contains(node));
+        let before = view.committed.as_ref().map(|before| &before.voting);
+        let left = before.into_iter().flatten().filter(|node| !committed.voting.contains(node));
         for node in left.filter(|node| view.ring.contains(node)) {
             ring.remove(node)?;
         }
-        for node in decided.voting.iter().filter(|node| !view.ring.contains(node)) {
+        for node in committed.voting.iter().filter(|node| !view.ring.contains(node)) {
             ring.add(node.clone(), VIRTUAL_NODES)?;
         }
-        decided.aim(state, absent, layout, &plan());
+        committed.compute_targets(state, absent, layout, &plan());
         view.ring = ring;
         view.partition_count = NonZeroU32::new(state.map.partition_count).unwrap_or(view.partition_count);
         view.replication_factor = state.replication_factor as usize;
-        view.decided = Some(decided);
+        view.committed = Some(committed);
         Ok(())
     }
 
-    /// Puts a node on the ring with this many virtual nodes: its weight. In a running cluster this
-    /// changes what [`PartitionManager::rebalance`] proposes, not where data is.
+    /// Adds a node to the ring, weighted by its number of virtual nodes. In a running cluster this changes only what
+    /// [`PartitionManager::rebalance`] proposes, and moves no data.
     ///
     /// # Errors
-    /// Where the node is there with another weight, or a limit is broken; then nothing changed.
+    /// If the node is on the ring with another weight, or a limit is exceeded. Nothing changes then.
     pub async fn add_node(&self, node: NodeId, virtual_nodes: usize) -> Result<(), PlacementError> {
         Ok(self.write().ring.add(node, virtual_nodes)?)
     }
 
-    /// Takes a node off the ring. In a running cluster this changes what
-    /// [`PartitionManager::rebalance`] proposes, not where data is.
+    /// Removes a node from the ring. In a running cluster this changes only what [`PartitionManager::rebalance`] proposes, and moves no
+    /// data.
     ///
     /// # Errors
-    /// Where the node is not on the ring.
+    /// If the node is not on the ring.
     pub async fn remove_node(&self, node: &NodeId) -> Result<(), PlacementError> {
         Ok(self.write().ring.remove(node)?)
     }
@@ -202,16 +202,15 @@ impl PartitionManager {
         DistributionStats { loads }
     }
 
-    /// What is still to move for the replicas to be where the ring proposes them: a plan as data, empty where
-    /// map and ring agree. A running cluster carries it out by itself, a few partitions at a time, whenever
-    /// nodes come, go or stop voting: there is nothing to be started. Nodes that were put on this ring by hand
-    /// and are no members are proposed, and nothing moves to them.
+    /// The moves that remain until the replicas are where the ring proposes them; empty if map and ring agree. The plan is only a
+    /// report: a running cluster performs the moves by itself, a few partitions at a time, whenever nodes join, leave or stop voting.
+    /// Non-members that were added to this ring by hand appear in the plan, but nothing moves to them.
     ///
-    /// After `ReplicationManager::handle_node_failure` it also skips the rebuild delay: the node's replicas are in the plan, and
-    /// begin to move, as soon as gossip holds it failed.
+    /// After `ReplicationManager::handle_node_failure` this call also skips the rebuild delay: the node's replicas are in the plan, and
+    /// start to move, as soon as gossip reports the node as failed.
     ///
     /// # Errors
-    /// Where the ring is empty.
+    /// If the ring is empty.
     pub async fn rebalance(&self) -> Result<RebalancePlan, PlacementError> {
         self.write().rebalances += 1;
         let view = self.read();
@@ -223,7 +222,7 @@ impl PartitionManager {
         })
     }
 
-    /// The lock protects plain data that no panic leaves half-written: a poisoned one is usable.
+    /// The lock protects plain data that no panic leaves half-written, so poisoning is ignored.
     fn read(&self) -> RwLockReadGuard<'_, View> {
         self.view.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -242,18 +241,18 @@ impl View {
         partition_of(key, self.partition_count.get())
     }
 
-    /// The members of the cluster, or the nodes on the ring where there is no cluster.
+    /// The members of the cluster, or the nodes on the ring if there is no cluster.
     fn nodes(&self) -> Box<dyn Iterator<Item = &NodeId> + '_> {
-        match &self.decided {
-            Some(decided) => Box::new(decided.members.iter()),
+        match &self.committed {
+            Some(committed) => Box::new(committed.members.iter()),
             None => Box::new(self.ring.nodes().map(|(node, _)| node)),
         }
     }
 
     /// The nodes that hold `partition`, in order.
     fn replicas(&self, partition: PartitionId) -> Vec<NodeId> {
-        match &self.decided {
-            Some(decided) => decided.partitions.get(partition.0 as usize).cloned().unwrap_or_default(),
+        match &self.committed {
+            Some(committed) => committed.partitions.get(partition.0 as usize).cloned().unwrap_or_default(),
             None => self.proposed(partition, self.replication_factor),
         }
     }
@@ -263,13 +262,13 @@ impl View {
     }
 
     fn nodes_for_partition(&self, partition: PartitionId, count: usize) -> Vec<NodeId> {
-        let Some(decided) = &self.decided else { return self.proposed(partition, count) };
+        let Some(committed) = &self.committed else { return self.proposed(partition, count) };
         let mut nodes = self.replicas(partition);
         if nodes.len() < count {
             let by_ring = self.proposed(partition, usize::MAX).into_iter();
-            // A member that was taken off the ring is still there, as the last choice.
-            for node in by_ring.chain(decided.members.iter().cloned()) {
-                if decided.members.contains(&node) && !nodes.contains(&node) {
+            // A member that was removed from the ring remains the last choice.
+            for node in by_ring.chain(committed.members.iter().cloned()) {
+                if committed.members.contains(&node) && !nodes.contains(&node) {
                     nodes.push(node);
                 }
             }
@@ -280,14 +279,14 @@ impl View {
 
     fn planned_move(&self, partition: PartitionId) -> Option<PartitionMove> {
         let now = self.replicas(partition);
-        let is_unedited = |decided: &&Decided| {
-            self.ring.nodes().eq(decided.voting.iter().map(|node| (node, VIRTUAL_NODES)))
+        let is_unedited = |committed: &&CommittedMap| {
+            self.ring.nodes().eq(committed.voting.iter().map(|node| (node, VIRTUAL_NODES)))
         };
         let target = self
-            .decided
+            .committed
             .as_ref()
             .filter(is_unedited)
-            .and_then(|decided| decided.targets.get(partition.0 as usize));
+            .and_then(|committed| committed.targets.get(partition.0 as usize));
         let proposed = target.cloned().unwrap_or_else(|| self.proposed(partition, self.replication_factor));
         let without = |list: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
             list.iter().filter(|node| !others.contains(node)).cloned().collect()
@@ -297,7 +296,7 @@ impl View {
     }
 }
 
-impl Decided {
+impl CommittedMap {
     fn of(state: &MetaState) -> Self {
         let partitions = (0..state.map.partition_count).map(PartitionId).map(|partition| {
             let places = state.map.partition(partition).into_iter().flat_map(|group| group.data_voters());
@@ -314,7 +313,7 @@ impl Decided {
     }
 
     /// Computes the targets. A ring must have accepted the members.
-    fn aim(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, layout: LayoutId, plan: &Plan<'_>) {
+    fn compute_targets(&mut self, state: &MetaState, absent: &BTreeSet<PeerId>, layout: LayoutId, plan: &Plan<'_>) {
         let target = |group: kotoba_consensus::raft::GroupId| {
             let voters =
                 plan.voters_of(PartitionId(group.0 - 1)).into_iter().filter(|peer| !peer.is_tie_breaker());
@@ -328,7 +327,7 @@ impl Decided {
 /// How many partitions each node holds a replica of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DistributionStats {
-    /// Replicas by node; every node is listed, those without a replica too.
+    /// The replica count of every node, including nodes without a replica.
     pub loads: BTreeMap<NodeId, usize>,
 }
 
@@ -345,20 +344,20 @@ impl DistributionStats {
         self.loads.values().map(|&load| (load as f64 - mean).powi(2)).sum::<f64>() / nodes
     }
 
-    /// The node with the most replicas; of several the first by name.
+    /// The node with the most replicas. Ties go to the first by name.
     #[must_use]
     pub fn most_loaded_node(&self) -> Option<NodeId> {
         self.loads.iter().rev().max_by_key(|&(_, &load)| load).map(|(node, _)| node.clone())
     }
 
-    /// The node with the fewest replicas; of several the first by name.
+    /// The node with the fewest replicas. Ties go to the first by name.
     #[must_use]
     pub fn least_loaded_node(&self) -> Option<NodeId> {
         self.loads.iter().min_by_key(|&(_, &load)| load).map(|(node, _)| node.clone())
     }
 }
 
-/// What would have to move.
+/// The replica moves that a rebalance needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RebalancePlan {
     /// One move for each partition whose replicas are not where the ring proposes them.
@@ -389,12 +388,12 @@ pub struct PartitionMove {
 pub struct KeyRange {
     /// The first key.
     pub start: Vec<u8>,
-    /// The first key behind the range.
+    /// The first key after the range.
     pub end: Vec<u8>,
 }
 
 impl KeyRange {
-    /// The range from `start` up to and without `end`; empty unless `start < end`.
+    /// The range `start..end`; empty unless `start < end`.
     #[must_use]
     pub fn new(start: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> Self {
         Self { start: start.into(), end: end.into() }
@@ -413,8 +412,7 @@ impl KeyRange {
         self.start >= self.end
     }
 
-    /// The parts before and from `key` on, which together hold exactly the keys of this one.
-    /// `None` where `key` is not strictly inside, so that a part would be empty.
+    /// Splits the range into the keys below `key` and the rest. `None` if `key` is not strictly inside, so that a part would be empty.
     #[must_use]
     pub fn split(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<(Self, Self)> {
         let key = key.as_ref();

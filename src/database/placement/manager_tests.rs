@@ -43,7 +43,7 @@ fn every_key_has_exactly_as_many_distinct_nodes_as_asked_for_or_there_are() {
 }
 
 #[test]
-fn responsibility_partitions_and_nodes_tell_one_story() {
+fn lookups_by_key_partition_and_node_agree() {
     for manager in [manager(5), cluster(5, 3).0] {
         for key in ["", "alice", "bob", "carol"] {
             let partition = manager.get_partition_for_key(key);
@@ -125,7 +125,7 @@ fn a_wiped_node_keeps_its_place_and_an_older_map_changes_nothing() {
     });
     manager.adopt(&new).expect("there is room");
     manager.adopt(&old).expect("there is room");
-    assert_eq!(manager.read().decided.as_ref().map(|decided| decided.epoch), Some(2));
+    assert_eq!(manager.read().committed.as_ref().map(|decided| decided.epoch), Some(2));
     assert_eq!(manager.get_nodes_for_key("alice", 3), before);
 }
 

@@ -1,4 +1,4 @@
-//! Where the replicas are: the partition map.
+//! The partition map, which records the location of every replica.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use super::{
 use crate::{GroupIdExt as _, PeerIdExt as _};
 use kotoba_consensus::raft::{Configuration, GroupId, PeerId, ReplicaId};
 
-/// A replica and the data directory it lives in.
+/// A replica and the peer (data directory) that hosts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaPlace {
     /// The replica.
@@ -20,38 +20,37 @@ pub struct ReplicaPlace {
     pub peer: PeerId,
 }
 
-/// Who replicates one group. A data directory has at most one place in it, beside those of replicas it had before.
+/// The replicas of one group. A data directory hosts at most one of them, not counting retired ones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GroupDescriptor {
     /// The group.
     pub group: GroupId,
-    /// The voters as they should be, in the ring's order. The first one is preferred as the group's
-    /// first leader.
+    /// The desired voters, in ring order. The first is preferred as the group's initial leader.
     pub replicas: Vec<ReplicaPlace>,
-    /// The learners as they should be.
+    /// The desired learners.
     pub learners: Vec<ReplicaPlace>,
-    /// Replicas that should go and may still be members of the group, oldest first, until the group
-    /// reports that it has let go of them.
+    /// Replicas that are being removed and may still be in the group's configuration, oldest first. They stay listed until the group
+    /// reports their removal.
     pub retired: Vec<ReplicaPlace>,
-    /// Voters and learners that the group has not reported as such yet.
+    /// Desired voters and learners that the group has not yet reported in that role.
     pub changing: Vec<ReplicaId>,
 }
 
 impl GroupDescriptor {
-    /// The replica that `peer` should hold, voting or not, where it should hold one.
+    /// The desired voter or learner on `peer`, if any.
     #[must_use]
     pub fn replica_at(&self, peer: PeerId) -> Option<ReplicaId> {
         let mut places = self.replicas.iter().chain(&self.learners);
         places.find(|place| place.peer == peer).map(|place| place.replica)
     }
 
-    /// The replica that lives at `peer`: one it should hold, or one that the group may still count on.
+    /// The replica on `peer`: a desired one, or a retired one that may still be in the group's configuration.
     #[must_use]
     pub fn living_at(&self, peer: PeerId) -> Option<ReplicaId> {
         self.places().find(|place| place.peer == peer).map(|place| place.replica)
     }
 
-    /// Where `replica` lives or, if it was retired, lived.
+    /// The peer that hosts `replica`, which may be retired.
     #[must_use]
     pub fn peer_of(&self, replica: ReplicaId) -> Option<PeerId> {
         self.places().find(|place| place.replica == replica).map(|place| place.peer)
@@ -62,14 +61,13 @@ impl GroupDescriptor {
         self.replicas.iter().chain(&self.learners).chain(&self.retired)
     }
 
-    /// Whether the group has taken in every change of its members.
+    /// Whether the group has committed every membership change.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.retired.is_empty() && self.changing.is_empty()
     }
 
-    /// Whether these members are the ones that should be. Costs nothing to speak of: it is asked of every
-    /// group again and again.
+    /// Whether a configuration is the desired one. The check is cheap, because it runs repeatedly for every group.
     #[must_use]
     pub fn is_made_of(&self, configuration: &Configuration) -> bool {
         let same = |places: &[ReplicaPlace], ids: &[ReplicaId]| {
@@ -81,26 +79,25 @@ impl GroupDescriptor {
             && (!configuration.lone_copy || !configuration.witnesses.is_empty())
     }
 
-    /// Whether `peer` has a part in a change that the group has not taken in.
+    /// Whether `peer` takes part in a membership change that the group has not committed.
     #[must_use]
     pub fn moves(&self, peer: PeerId) -> bool {
         let changes = |place: &&ReplicaPlace| self.changing.contains(&place.replica);
         self.retired.iter().chain(self.places().filter(changes)).any(|place| place.peer == peer)
     }
 
-    /// Whether a change to these members only calls off what is on its way: what goes has not been taken in.
-    pub(super) fn calls_off(&self, voters: &[PeerId], learners: &[PeerId]) -> bool {
-        let goes = |places: &[ReplicaPlace], stay: &[PeerId]| {
+    /// Whether a change to these members only cancels pending changes: every replica that it removes is still `changing`.
+    pub(super) fn only_cancels_pending(&self, voters: &[PeerId], learners: &[PeerId]) -> bool {
+        let removed_from = |places: &[ReplicaPlace], stay: &[PeerId]| {
             let gone = places.iter().filter(|place| !stay.contains(&place.peer));
             gone.map(|place| place.replica).collect::<Vec<_>>()
         };
         let all = [voters, learners].concat();
-        let gone = [goes(&self.replicas, voters), goes(&self.learners, &all)].concat();
+        let gone = [removed_from(&self.replicas, voters), removed_from(&self.learners, &all)].concat();
         !gone.is_empty() && gone.iter().all(|replica| self.changing.contains(replica))
     }
 
-    /// Puts a new replica in the place of another one, which the group may count on until it has let go of it. Returns
-    /// whether that one was there.
+    /// Replaces a replica with a new one, and retires the old one until the group has removed it. Returns whether the old one was found.
     pub(super) fn replace(&mut self, gone: impl Fn(&ReplicaPlace) -> bool, new: ReplicaPlace) -> bool {
         let mut places = self.replicas.iter_mut().chain(&mut self.learners);
         let Some(place) = places.find(|place| gone(place)) else { return false };
@@ -111,9 +108,8 @@ impl GroupDescriptor {
         true
     }
 
-    /// The nodes that would have a part in a change to these members: who comes, who goes, and whose vote
-    /// comes or goes.
-    pub(super) fn parts_in(&self, voters: &[PeerId], learners: &[PeerId]) -> Vec<PeerId> {
+    /// The peers that a change to these members would affect: those that are added, removed, promoted or demoted.
+    pub(super) fn affected_peers(&self, voters: &[PeerId], learners: &[PeerId]) -> Vec<PeerId> {
         let peers = |places: &[ReplicaPlace]| places.iter().map(|place| place.peer).collect::<Vec<_>>();
         let before = [peers(&self.replicas), peers(&self.learners)];
         let after = [voters, learners];
@@ -126,7 +122,7 @@ impl GroupDescriptor {
         all
     }
 
-    /// The members as they should be.
+    /// The desired configuration.
     #[must_use]
     pub fn desired(&self) -> Configuration {
         let ids = |places: &[ReplicaPlace]| {
@@ -146,20 +142,20 @@ impl GroupDescriptor {
     }
 }
 
-/// All groups of the cluster, under an epoch that grows with every change.
+/// All groups of the cluster, versioned by an epoch that increases with every change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionMap {
-    /// Which version of the map this is; the first is 1.
+    /// The version of the map, starting at 1.
     pub epoch: u64,
     /// How many partitions the cluster was founded with. Never changes.
     pub partition_count: u32,
-    /// The meta group, then every partition in order: the group's number is its place here. The groups of further databases follow.
-    /// After a repartitioning the default database has such groups too, and its first partitions are gone.
+    /// The meta group, then every partition in order, each at the index of its group id. The groups of further databases follow. After
+    /// a repartitioning the default database has such groups too, and its original partitions are gone.
     pub groups: Vec<GroupDescriptor>,
 }
 
 impl PartitionMap {
-    /// Who replicates `group`.
+    /// The descriptor of `group`.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Option<&GroupDescriptor> {
         Some(&self.groups[self.position(group)?])
@@ -203,7 +199,7 @@ impl PartitionMap {
         }
     }
 
-    /// Who replicates `partition`.
+    /// The descriptor of `partition`.
     #[must_use]
     pub fn partition(&self, partition: PartitionId) -> Option<&GroupDescriptor> {
         self.group(GroupId(partition.0.checked_add(1)?))
@@ -214,19 +210,18 @@ impl PartitionMap {
         self.groups.iter().filter(|group| group.group != GroupId::META)
     }
 
-    /// Where the entity with this key lives.
+    /// The partition of the entity with this key.
     #[must_use]
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
         super::partition_of(key, self.partition_count)
     }
 
-    /// Every replica that `peer` should hold, in order of the groups.
+    /// Every desired replica on `peer`, in group order.
     pub fn replicas_of(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
         self.groups.iter().filter_map(move |group| Some((group.group, group.replica_at(peer)?)))
     }
 
-    /// Every replica that lives at `peer`, in order of the groups: those it should hold, and those that a
-    /// group may still count on.
+    /// Every replica on `peer`, in group order: the desired ones, and retired ones that may still be in a group's configuration.
     pub fn living_at(&self, peer: PeerId) -> impl Iterator<Item = (GroupId, ReplicaId)> {
         self.groups.iter().filter_map(move |group| Some((group.group, group.living_at(peer)?)))
     }

@@ -7,42 +7,42 @@ use serde::{Deserialize, Serialize};
 
 use super::{Incarnation, NodeId};
 
-/// One data directory.
+/// A cluster member: one data directory of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Member {
     /// The node it belongs to.
     pub node: NodeId,
     /// `HOST:PORT` at which other nodes reach it.
     pub address: String,
-    /// The directory's own identity.
+    /// The id of the data directory.
     pub incarnation: Incarnation,
-    /// Whether it still counts.
+    /// Whether the directory is still in use.
     pub status: MemberStatus,
-    /// What the node is there for.
+    /// The node's role.
     pub role: MemberRole,
 }
 
-/// Whether a data directory still counts.
+/// Whether a data directory is still in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberStatus {
-    /// It is the node's current one.
+    /// This is the node's current directory.
     Active,
-    /// The node came back with another one. It is refused for ever.
+    /// The node returned with another directory. This one is permanently rejected.
     Replaced,
-    /// The node left the cluster. It is refused for ever.
+    /// The node left the cluster. The directory is permanently rejected.
     Removed,
 }
 
-/// What a node is there for, as its operator wants it. The partitions follow, one move after the other.
+/// The role that an operator has assigned to a node. The partitions adapt to it, one move at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberRole {
-    /// It takes its share of the partitions; its replicas vote.
+    /// The node holds its share of the partitions, and its replicas vote.
     Voter,
-    /// It holds a copy of every partition, for reads. Nothing waits for it, and it never leads.
+    /// The node holds a read replica of every partition. It is in no quorum, and never leads.
     Learner,
-    /// It holds no partition and stays a member.
+    /// The node holds no partition, but remains a member.
     Drained,
-    /// It holds no partition, and is a member no more as soon as that is so.
+    /// The node gives up its partitions, and is removed once it holds none.
     Leaving,
 }
 
@@ -57,11 +57,11 @@ impl fmt::Display for MemberRole {
     }
 }
 
-/// A node that is expected and has not come yet.
+/// A node that was announced and has not joined yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Announcement {
     /// The only `HOST:PORT` it may join from.
     pub address: String,
-    /// What it will be there for.
+    /// Its future role.
     pub role: MemberRole,
 }

@@ -1,18 +1,16 @@
-//! The meta group's state machine: who the nodes are and where the replicas live.
+//! The meta group's state machine: cluster membership and replica placement.
 //!
 //! It is replicated like any other group and changed only by committed [`MetaCommand`]s, so that
 //! every node sees the same members and the same map. Applying is a pure function of the state and
 //! the command.
 //!
-//! A node is known by its [`NodeId`], its data directory by an [`Incarnation`] and a [`PeerId`]
-//! minted here. When a node returns with an empty disk it is a new peer with new replicas in the
-//! place of the old ones ([`MetaCommand::ReplaceNode`]); numbers are never given out twice, so a
-//! vote the old replica gave can never be taken for the new one's.
+//! A node is identified by its [`NodeId`], and its data directory by an [`Incarnation`] and a [`PeerId`] that is allocated here. A node
+//! that returns with an empty disk is a new peer, whose new replicas replace the old ones ([`MetaCommand::ReplaceNode`]). Ids are never
+//! reused, so an old replica's vote can never be mistaken for its successor's.
 //!
-//! What is decided here is where replicas *should* be. A group's leader takes its members there, one
-//! safe step after the other, and reports when they are ([`MetaCommand::Settled`]); until then the map
-//! remembers what is on its way. Nothing here looks at a ring: [`plan`](super::Plan) does, and what it
-//! proposes enters as a command that is checked like any other.
+//! This state records the *desired* placement. A group's leader reconfigures its group towards it, one safe step at a time, and reports
+//! when it is done ([`MetaCommand::Settled`]). Until then the map tracks the pending changes. Only the [`plan`](super::Plan) consults
+//! the ring, and its proposals are commands that are validated like any other.
 
 pub(super) mod members;
 mod places;
@@ -32,35 +30,35 @@ use super::{
 use crate::PeerIdExt as _;
 use kotoba_consensus::raft::{Configuration, GroupId, PeerId, ReplicaId};
 
-/// Everything the meta group decides.
+/// The cluster's members and partition map.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MetaState {
     /// The cluster.
     pub cluster_id: ClusterId,
     /// Every data directory that ever was a member.
     pub members: BTreeMap<PeerId, Member>,
-    /// Nodes that are expected.
+    /// Nodes that were announced and have not joined yet.
     pub announced: BTreeMap<NodeId, Announcement>,
-    /// Where the replicas are.
+    /// The location of every replica.
     pub map: PartitionMap,
-    /// Voters a partition should have, where there are that many nodes.
+    /// The voters that a partition should have, if there are enough nodes.
     pub replication_factor: u32,
-    /// The next replica id to give out.
+    /// The next replica id to allocate.
     pub next_replica: u64,
-    /// The next peer number to give out.
+    /// The next peer id to allocate.
     pub next_peer: u64,
-    /// Where nodes are, as far as they say so: what is in one zone may fail together. Encoded apart from the rest.
+    /// The zone (failure domain) of each node that reports one. Encoded separately from the other fields.
     #[serde(skip)]
     pub zones: BTreeMap<NodeId, String>,
 }
 
 impl MetaState {
-    /// Carries out a committed command.
+    /// Applies a committed command.
     pub fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
         self.apply_with_absent(command, &BTreeSet::new())
     }
 
-    /// The same where some members are absent: they do not count as nodes that can hold a copy.
+    /// Applies a committed command. The `absent` members do not count as nodes that can hold a copy.
     #[doc(hidden)]
     pub fn apply_with_absent(&mut self, command: MetaCommand, absent: &BTreeSet<PeerId>) -> MetaOutcome {
         let done = |()| MetaOutcome::Done;
@@ -92,13 +90,13 @@ impl MetaState {
         result.unwrap_or_else(MetaOutcome::Refused)
     }
 
-    /// The members `group` should have; `None` where there is no such group.
+    /// The desired configuration of `group`; `None` if there is no such group.
     #[must_use]
     pub fn desired(&self, group: GroupId) -> Option<Configuration> {
         self.map.group(group).map(super::GroupDescriptor::desired)
     }
 
-    /// The members that count, in order of their numbers.
+    /// The active members, in order of their peer ids.
     pub fn active(&self) -> impl Iterator<Item = (PeerId, &Member)> {
         self.members
             .iter()
@@ -106,7 +104,7 @@ impl MetaState {
             .map(|(&peer, member)| (peer, member))
     }
 
-    /// The nodes that may read what the meta group decides: the members that count, and those that it has yet to let go of.
+    /// The peers that may read the meta group's state: the active members, and those that are still being removed from it.
     pub fn followers(&self) -> impl Iterator<Item = PeerId> {
         let places = self.map.group(GroupId::META).into_iter().flat_map(|group| group.places());
         self.active().map(|(peer, _)| peer).chain(places.map(|place| place.peer))
@@ -117,7 +115,7 @@ impl MetaState {
         self.active().filter(|(peer, member)| member.role == MemberRole::Voter && !peer.is_tie_breaker())
     }
 
-    /// What `peer` is there for, where it is a member that counts.
+    /// The role of `peer`, if it is an active member.
     #[must_use]
     pub fn role_of(&self, peer: PeerId) -> Option<MemberRole> {
         let member = self.members.get(&peer).filter(|member| member.status == MemberStatus::Active);
@@ -130,21 +128,21 @@ impl MetaState {
         self.active().find(|(_, member)| member.node == *node).map(|(peer, _)| peer)
     }
 
-    /// The member with this data directory, those that do not count any more included.
+    /// The member with this data directory, active or not.
     #[must_use]
     pub fn member_by_incarnation(&self, incarnation: Incarnation) -> Option<(PeerId, &Member)> {
         let mut members = self.members.iter();
         members.find(|(_, member)| member.incarnation == incarnation).map(|(&peer, member)| (peer, member))
     }
 
-    /// The node in which `replica` of `group` lives or lived.
+    /// The node that hosts or hosted `replica` of `group`.
     #[must_use]
     pub fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<&NodeId> {
         let peer = self.map.group(group)?.peer_of(replica)?;
         self.members.get(&peer).map(|member| &member.node)
     }
 
-    /// Names of members and announced nodes, each once: as many nodes as the cluster has or will have.
+    /// The distinct names of active members and announced nodes.
     fn names(&self) -> Vec<&NodeId> {
         let mut names: Vec<_> = self.active().map(|(_, member)| &member.node).collect();
         names.extend(self.announced.keys());
@@ -153,10 +151,10 @@ impl MetaState {
         names
     }
 
-    pub(super) fn mint_replica(&mut self) -> ReplicaId {
-        let minted = ReplicaId(self.next_replica);
+    pub(super) fn allocate_replica_id(&mut self) -> ReplicaId {
+        let id = ReplicaId(self.next_replica);
         self.next_replica += 1;
-        minted
+        id
     }
 }
 

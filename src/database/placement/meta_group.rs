@@ -1,9 +1,9 @@
 //! Everything that the meta group replicates: [`MetaState`], and the feature level of the cluster.
 //!
-//! The first released program knows only the former, so the level has encodings of its own. A state at the first level has
-//! the bytes of its [`MetaState`]. The entry that raises the level names the members that can do it, and is proposed when
-//! all can. Where another node was let in before it is applied it changes nothing: that is what the released program makes of
-//! an entry that it cannot read, so that old and new members still agree.
+//! The first release knows only the former, so the level has its own encodings. A state at the first level is encoded as just its
+//! [`MetaState`]. The entry that raises the level lists the members that support it, and is proposed once all do. If another node joins
+//! before the entry is applied, the entry is a no-op. The first release also ignores an entry that it cannot decode, so old and new
+//! members still agree.
 
 use alloc::{collections::BTreeSet, string::String, sync::Arc, vec::Vec};
 use core::fmt;
@@ -19,19 +19,19 @@ use super::{
 };
 use kotoba_consensus::raft::PeerId;
 
-/// Behind it stand the level and the bytes of the [`MetaState`]. Written above the first level only.
+/// Followed by the level and the encoded [`MetaState`]. Written only above the first level.
 const STATE_VERSION: u8 = 4;
-/// The same with the reserved numbers behind the level. Written only where there are any.
-const STATE_VERSION_WITH_NUMBERS: u8 = 5;
-/// The same with the registers behind the numbers. Written only where one was set.
+/// The same with the reserved timestamps after the level. Written only if there are any.
+const STATE_VERSION_WITH_RESERVED: u8 = 5;
+/// The same with the registers after the reserved timestamps. Written only if one was set.
 const STATE_VERSION_WITH_REGISTERS: u8 = 6;
-/// The same with the absent members behind the registers. Written only where there are any.
+/// The same with the absent members after the registers. Written only if there are any.
 const STATE_VERSION_WITH_ABSENT: u8 = 7;
-/// Behind it stand the time anchors and a state of another version. Written only where there are any.
+/// Followed by the time anchors and a state of another version. Written only if there are any.
 const STATE_VERSION_WITH_ANCHORS: u8 = 8;
-/// Behind it stand the directory and a state of another version. Written once a database was created.
+/// Followed by the directory and a state of another version. Written once a database was created.
 const STATE_VERSION_WITH_DIRECTORY: u8 = 9;
-/// Behind it stand the lineages of databases and a state with a directory. Written only where there are any.
+/// Followed by the lineages of databases and a state with a directory. Written only if there are any.
 const STATE_VERSION_WITH_LINEAGES: u8 = 10;
 const COMMAND_VERSION: u8 = 2;
 
@@ -40,44 +40,44 @@ const COMMAND_VERSION: u8 = 2;
 pub struct MetaGroup {
     state: MetaState,
     level: FeatureLevel,
-    /// That of the default database.
+    /// The control state of the default database.
     control: ControlState,
     absent: BTreeSet<PeerId>,
     directory: Option<Arc<Directory>>,
 }
 
-/// What [`MetaCommand`] lacks. New commands are added at the end: the place in this list is their number in the log.
+/// The commands added after [`MetaCommand`]. Add new variants at the end: the variant index is stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LevelCommand {
-    /// All members can do a level: it is the cluster's from now on.
+    /// Raises the cluster's feature level to one that all members support.
     Raise {
         /// The level.
         level: FeatureLevel,
-        /// Those who said that they can do it, and whose data directories no program opens any more that cannot.
+        /// The members that have reported support, and whose data directories an older release can no longer open.
         able: Vec<PeerId>,
     },
-    /// [`MetaCommand::AddNode`] or [`MetaCommand::ReplaceNode`], for a node that can do a level. Above the first level
-    /// nobody is let in without it.
+    /// Wraps [`MetaCommand::AddNode`] or [`MetaCommand::ReplaceNode`] with the level that the node supports. Above the first level, no
+    /// node is admitted without it.
     Admit {
-        /// What the node can do.
+        /// The highest level that the node supports.
         level: FeatureLevel,
-        /// What lets it in.
+        /// The command that admits the node.
         command: MetaCommand,
     },
-    /// Numbers up to this one are given out by leaders, to whoever needs one for a transaction.
+    /// Reserves a range of timestamps for the oracle to issue.
     Reserve {
-        /// The last one.
+        /// The last reserved timestamp.
         up_to: u64,
     },
     /// Changes a register.
     Set(RegisterChange),
-    /// Lets a new node in that votes and holds no data.
+    /// Admits a new node that votes and holds no data.
     AdmitTieBreaker {
-        /// What the node can do.
+        /// The highest level that the node supports.
         level: FeatureLevel,
         /// Its name.
         node_id: NodeId,
-        /// Where it is reached.
+        /// Its address.
         address: String,
         /// Its data directory.
         incarnation: Incarnation,
@@ -86,7 +86,7 @@ pub enum LevelCommand {
     SetAbsent {
         /// The member.
         peer: PeerId,
-        /// Whether it is absent from now on.
+        /// Whether the member is absent from now on.
         absent: bool,
     },
     /// Records the wall-clock time of a timestamp.
@@ -99,15 +99,15 @@ pub enum LevelCommand {
     Inherit(alloc::boxed::Box<ControlState>),
 }
 
-/// Why the level did not allow a command. The state is unchanged.
+/// Why the feature level did not allow a command. The state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LevelRefusal {
-    /// The node that wants to be let in cannot do the cluster's level.
+    /// The joining node does not support the cluster's level.
     Joiner {
-        /// What the cluster needs.
+        /// The cluster's level.
         needed: FeatureLevel,
     },
-    /// A member was not among those who can do the new level.
+    /// This member is not known to support the new level.
     Member(PeerId),
 }
 
@@ -131,13 +131,13 @@ impl MetaGroup {
         Self { state, level, control: ControlState::EMPTY, absent: BTreeSet::new(), directory: None }
     }
 
-    /// The same with numbers reserved up to there, and these registers.
+    /// Sets the upper bound of the reserved timestamps, and the registers.
     #[must_use]
-    pub fn with(self, numbers: u64, registers: Registers) -> Self {
-        Self { control: ControlState { reserved: numbers, registers, ..self.control }, ..self }
+    pub fn with(self, reserved: u64, registers: Registers) -> Self {
+        Self { control: ControlState { reserved, registers, ..self.control }, ..self }
     }
 
-    /// The same with the directory of its map.
+    /// Sets the directory of databases, which must match the map.
     #[doc(hidden)]
     #[must_use]
     pub fn with_directory(self, directory: Arc<Directory>) -> Self {
@@ -156,14 +156,14 @@ impl MetaGroup {
         &self.control
     }
 
-    /// The same with these members absent, as far as the state and the level allow it.
+    /// Marks these members as absent, as far as the state and the level allow it.
     #[doc(hidden)]
     pub fn with_absent(self, mut absent: BTreeSet<PeerId>) -> Self {
         absent.retain(|peer| self.level >= FeatureLevel::AVAILABILITY && self.state.role_of(*peer).is_some());
         Self { absent, ..self }
     }
 
-    /// The same with the anchors up to its reserved timestamps, if its level has anchors.
+    /// Sets the anchors up to the reserved timestamps, if the level supports anchors.
     #[doc(hidden)]
     #[must_use]
     pub fn with_anchors(self, anchors: &TimeAnchors) -> Self {
@@ -180,31 +180,31 @@ impl MetaGroup {
         &self.absent
     }
 
-    /// What converts between timestamps and wall-clock time.
+    /// The anchors that convert between timestamps and wall-clock time.
     #[must_use]
     pub const fn anchors(&self) -> &TimeAnchors {
         &self.control.anchors
     }
 
-    /// What it keeps for others.
+    /// The default database's registers.
     #[must_use]
     pub const fn registers(&self) -> &Registers {
         &self.control.registers
     }
 
-    /// Up to where numbers for transactions are reserved.
+    /// The upper bound of the reserved timestamps.
     #[must_use]
     pub const fn numbers(&self) -> u64 {
         self.control.reserved
     }
 
-    /// Members and places.
+    /// The members and the partition map.
     #[must_use]
     pub const fn state(&self) -> &MetaState {
         &self.state
     }
 
-    /// The same, and nothing else.
+    /// Returns the members and the partition map, and discards the rest.
     #[must_use]
     pub fn into_state(self) -> MetaState {
         self.state
@@ -216,16 +216,16 @@ impl MetaGroup {
         self.level
     }
 
-    /// Applies a committed entry. `None`: it is none that this program reads, and changed nothing.
+    /// Applies a committed entry. `None`: the entry is not understood, and changed nothing.
     pub fn apply(&mut self, entry: &[u8]) -> Option<Result<MetaOutcome, LevelRefusal>> {
         if let Ok(command) = MetaCommand::decode(entry) {
-            return Some(self.carry_out(command, FeatureLevel::FIRST));
+            return Some(self.apply_command(command, FeatureLevel::FIRST));
         }
         match LevelCommand::decode(entry).ok()? {
             LevelCommand::Raise { level, able } => Some(self.raise(level, &able)),
-            // Members that know the first level only ignore it.
+            // Members that support only the first level ignore this entry.
             LevelCommand::Admit { .. } if self.level == FeatureLevel::FIRST => None,
-            LevelCommand::Admit { level, command } => Some(self.carry_out(command, level)),
+            LevelCommand::Admit { level, command } => Some(self.apply_command(command, level)),
             LevelCommand::Reserve { .. } if self.level < FeatureLevel::TRANSACTIONS => None,
             LevelCommand::Set(_) if self.level < FeatureLevel::CATALOGUE => None,
             LevelCommand::Set(RegisterChange { register: Register::MemberKeys, .. })
@@ -265,9 +265,9 @@ impl MetaGroup {
         }
     }
 
-    /// `level` is what a node can do that the command lets in.
-    fn carry_out(&mut self, command: MetaCommand, level: FeatureLevel) -> Result<MetaOutcome, LevelRefusal> {
-        if lets_in(&command) && level < self.level && !mutant!(JoinIgnoresFeatureLevel) {
+    /// If the command admits a node, `level` is the highest level that the node supports.
+    fn apply_command(&mut self, command: MetaCommand, level: FeatureLevel) -> Result<MetaOutcome, LevelRefusal> {
+        if admits_node(&command) && level < self.level && !mutant!(JoinIgnoresFeatureLevel) {
             return Err(LevelRefusal::Joiner { needed: self.level });
         }
         let outcome = self.state.apply_with_absent(command, &self.absent);
@@ -291,7 +291,7 @@ impl MetaGroup {
         Ok(MetaOutcome::Done)
     }
 
-    /// The bytes that stand for this state. Equal states have equal bytes.
+    /// Encodes the state. Equal states have equal encodings.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let state = self.state.encode();
@@ -299,15 +299,15 @@ impl MetaGroup {
             return state;
         }
         let mut bytes = match self.control.reserved {
-            numbers if !self.absent.is_empty() => codec::encode(
+            reserved if !self.absent.is_empty() => codec::encode(
                 STATE_VERSION_WITH_ABSENT,
-                &(self.level, numbers, &self.control.registers, &self.absent),
+                &(self.level, reserved, &self.control.registers, &self.absent),
             ),
-            numbers if self.control.registers.version() > 0 => {
-                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, numbers, &self.control.registers))
+            reserved if self.control.registers.version() > 0 => {
+                codec::encode(STATE_VERSION_WITH_REGISTERS, &(self.level, reserved, &self.control.registers))
             }
             0 => codec::encode(STATE_VERSION, &self.level),
-            numbers => codec::encode(STATE_VERSION_WITH_NUMBERS, &(self.level, numbers)),
+            reserved => codec::encode(STATE_VERSION_WITH_RESERVED, &(self.level, reserved)),
         };
         bytes.extend(state);
         let anchors = (!self.control.anchors.is_empty())
@@ -320,10 +320,10 @@ impl MetaGroup {
             .concat()
     }
 
-    /// The state that `bytes` stand for.
+    /// Decodes a state.
     ///
     /// # Errors
-    /// Where they stand for none.
+    /// If the bytes are not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let extension = bytes.strip_prefix(&[STATE_VERSION_WITH_LINEAGES]);
         let split =
@@ -360,30 +360,30 @@ impl MetaGroup {
 
     fn decode_without_anchors(bytes: &[u8]) -> Result<Self, DecodeError> {
         let malformed = |_| DecodeError::Malformed;
-        let ((level, numbers), state): ((FeatureLevel, u64), _) = match bytes.split_first() {
+        let ((level, reserved), state): ((FeatureLevel, u64), _) = match bytes.split_first() {
             Some((&STATE_VERSION, body)) => {
                 let (level, state) = postcard::take_from_bytes(body).map_err(malformed)?;
                 ((level, 0), state)
             }
-            Some((&STATE_VERSION_WITH_NUMBERS, body)) => {
-                let ((level, numbers), state) = postcard::take_from_bytes(body).map_err(malformed)?;
-                if numbers == 0 || level < FeatureLevel::TRANSACTIONS {
+            Some((&STATE_VERSION_WITH_RESERVED, body)) => {
+                let ((level, reserved), state) = postcard::take_from_bytes(body).map_err(malformed)?;
+                if reserved == 0 || level < FeatureLevel::TRANSACTIONS {
                     return Err(DecodeError::Contradiction("numbers are told of, and there are none"));
                 }
-                ((level, numbers), state)
+                ((level, reserved), state)
             }
             Some((&STATE_VERSION_WITH_REGISTERS, body)) => {
-                let ((level, numbers, registers), state): ((FeatureLevel, u64, Registers), _) =
+                let ((level, reserved, registers), state): ((FeatureLevel, u64, Registers), _) =
                     postcard::take_from_bytes(body).map_err(malformed)?;
                 if registers.version() == 0 || level < FeatureLevel::CATALOGUE {
                     return Err(DecodeError::Contradiction("registers are told of, and there are none"));
                 }
-                return Ok(Self::new(MetaState::decode(state)?, level).with(numbers, registers));
+                return Ok(Self::new(MetaState::decode(state)?, level).with(reserved, registers));
             }
             Some((&STATE_VERSION_WITH_ABSENT, body)) => {
-                let ((level, numbers, registers, absent), state): ((_, _, _, Vec<PeerId>), _) =
+                let ((level, reserved, registers, absent), state): ((_, _, _, Vec<PeerId>), _) =
                     postcard::take_from_bytes(body).map_err(malformed)?;
-                let group = Self::new(MetaState::decode(state)?, level).with(numbers, registers);
+                let group = Self::new(MetaState::decode(state)?, level).with(reserved, registers);
                 let group = group.with_absent(absent.iter().copied().insert_all());
                 if absent.is_empty() || !group.absent.iter().eq(&absent) {
                     return Err(DecodeError::Contradiction("the list of absent members is empty or invalid"));
@@ -397,25 +397,25 @@ impl MetaGroup {
         if level == FeatureLevel::FIRST {
             return Err(DecodeError::Contradiction("a level is told of, and it is the first"));
         }
-        Ok(Self::new(MetaState::decode(state)?, level).with(numbers, Registers::EMPTY))
+        Ok(Self::new(MetaState::decode(state)?, level).with(reserved, Registers::EMPTY))
     }
 }
 
 impl LevelCommand {
-    /// The bytes that stand for this command in the log.
+    /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(COMMAND_VERSION, self)
     }
 
-    /// The command that `bytes` stand for.
+    /// Decodes a command.
     ///
     /// # Errors
-    /// Where they stand for none.
+    /// If the bytes are not a valid command.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let command = codec::decode(COMMAND_VERSION, bytes)?;
         match &command {
-            Self::Admit { command, .. } if !lets_in(command) => {
+            Self::Admit { command, .. } if !admits_node(command) => {
                 Err(DecodeError::Contradiction("a node is let in by a command that lets in nobody"))
             }
             Self::Admit { .. }
@@ -431,7 +431,7 @@ impl LevelCommand {
     }
 }
 
-const fn lets_in(command: &MetaCommand) -> bool {
+const fn admits_node(command: &MetaCommand) -> bool {
     matches!(command, MetaCommand::AddNode { .. } | MetaCommand::ReplaceNode { .. })
 }
 

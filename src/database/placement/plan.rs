@@ -1,13 +1,13 @@
-//! What should move next: the ring's proposal, compared with the map.
+//! The rebalancing planner, which compares the ring's proposal with the map and yields the next moves.
 //!
-//! The node that leads the meta group asks for a plan whenever the state has changed, and proposes what
-//! it says. A plan is a pure function of the state and holds only steps that can be taken now; those that
-//! follow are in the plan of the state they lead to. A state without a next step is balanced.
+//! The meta group's leader computes a plan whenever the state has changed, and proposes its commands. A plan is a pure function of the
+//! state and contains only steps that can be taken now; later steps appear in the plan of the resulting state. A state without a next
+//! step is balanced.
 //!
-//! Consistent hashing keeps movement minimal: a node that comes takes its share from the others, a node
-//! that goes leaves its share to them, and little moves between the rest.
+//! Consistent hashing keeps movement minimal: a joining node takes its share from the others, a leaving node passes its share to them,
+//! and little moves between the rest.
 //!
-//! An absent member keeps a vote only where the others cannot make up the number of copies or their spread over zones.
+//! An absent member remains a voter only if the others cannot provide the number of copies or their spread over zones.
 
 mod databases;
 
@@ -37,7 +37,7 @@ pub struct Plan<'a> {
     /// The members whose replicas do not vote.
     learners: Vec<PeerId>,
     absent: BTreeSet<PeerId>,
-    /// Each partition's voters with even shares, if nobody were absent. Empty where the ring alone decides.
+    /// Each partition's balanced voters, ignoring absences. Empty if the ring alone decides.
     balanced: Vec<Vec<PeerId>>,
     /// All members report their disks, so one without a report may have no room.
     needs_reports: bool,
@@ -47,19 +47,19 @@ pub struct Plan<'a> {
     secondaries: BTreeMap<GroupId, Vec<PeerId>>,
 }
 
-/// Where a group's members should be in the end.
+/// A group's target placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Target {
     voters: Vec<PeerId>,
     learners: Vec<PeerId>,
 }
 
-/// What is still to be done until a node holds what it should.
+/// The moves that remain until a node holds its target replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Outstanding {
-    /// Partitions that it will hold, or hold in another role.
+    /// Partitions that the node has yet to receive, or to hold in another role.
     pub to_receive: u32,
-    /// Partitions that it will not hold any more.
+    /// Partitions that the node has yet to give up.
     pub to_give: u32,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Plan<'a> {
         Self::with_absent(state, &BTreeSet::new())
     }
 
-    /// The same where some members are [absent](super::MetaGroup::absent).
+    /// The plan for a state in which some members are [absent](super::MetaGroup::absent).
     #[must_use]
     pub fn with_absent(state: &'a MetaState, absent: &BTreeSet<PeerId>) -> Self {
         Self::at_level(state, absent, FeatureLevel::FIRST)
@@ -98,13 +98,13 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The plan that a cluster of this feature level follows. From level 9 it evens out the ring's shares.
+    /// The plan that a cluster of this feature level follows. From level 9 it balances the ring's shares.
     #[must_use]
     pub fn at_level(state: &'a MetaState, absent: &BTreeSet<PeerId>, level: FeatureLevel) -> Self {
         Self::with_directory(state, absent, level, &Directory::default())
     }
 
-    /// The same with the layouts and options of the databases.
+    /// Like [`Self::at_level`], with the layouts and options of the databases.
     #[doc(hidden)]
     #[must_use]
     pub fn with_directory(
@@ -125,7 +125,7 @@ impl<'a> Plan<'a> {
         }
         let proposal = |partition: u32| {
             let copies = state.replication_factor as usize;
-            let nodes = plan.apart(&partition.to_be_bytes(), copies, &BTreeSet::new(), &[]);
+            let nodes = plan.select_nodes(&partition.to_be_bytes(), copies, &BTreeSet::new(), &[]);
             nodes.into_iter().map(|node| plan.peers[node]).collect()
         };
         let mut balanced: Vec<_> = (0..state.map.partition_count).map(proposal).collect();
@@ -139,7 +139,7 @@ impl<'a> Plan<'a> {
         self.steps(|_, _| true).0
     }
 
-    /// The steps that can be taken now and fit on the disks, and the members for whose room or report others wait.
+    /// The steps that can be taken now and fit on the disks, and the members whose lack of space or of a report blocks other steps.
     #[doc(hidden)]
     #[must_use]
     pub fn next_commands_within(&self, capacities: &Capacities) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
@@ -148,7 +148,7 @@ impl<'a> Plan<'a> {
         self.steps(|peer, arriving| capacities.fits(peer, arriving, partition_bytes).unwrap_or(unknown_fits))
     }
 
-    /// `fits` tells whether a member has room for so many arriving replicas.
+    /// `fits` tells whether a member has room for this many incoming replicas.
     fn steps(&self, fits: impl Fn(PeerId, usize) -> bool) -> (Vec<MetaCommand>, BTreeSet<PeerId>) {
         let mut too_full = BTreeSet::new();
         let mut moves: BTreeMap<PeerId, usize> =
@@ -157,7 +157,7 @@ impl<'a> Plan<'a> {
         for group in &self.state.map.groups {
             let target = self.target(group.group);
             let next =
-                if group.is_settled() { next_target(group, &target) } else { called_off(group, &target) };
+                if group.is_settled() { next_target(group, &target) } else { cancel_pending(group, &target) };
             let Some(next) = next else { continue };
             let lacks_room = |peer: &&PeerId| {
                 let arriving = moves.get(peer).map_or(1, |moves| MOVES_PER_NODE_MAX.min(moves + 1));
@@ -181,13 +181,13 @@ impl<'a> Plan<'a> {
         (commands, too_full)
     }
 
-    /// The nodes whose replicas of a partition will vote in the end.
+    /// The target voters of a partition.
     #[must_use]
     pub fn voters_of(&self, partition: PartitionId) -> Vec<PeerId> {
         self.target(partition.group()).voters
     }
 
-    /// What is still to be done for each member.
+    /// The remaining moves of each member.
     #[must_use]
     pub fn outstanding(&self) -> BTreeMap<PeerId, Outstanding> {
         let mut outstanding: BTreeMap<PeerId, Outstanding> =
@@ -231,15 +231,15 @@ impl<'a> Plan<'a> {
             Some(partition) => {
                 let preferred = self.balanced.get(partition.0 as usize).map_or(&[][..], Vec::as_slice);
                 let excluded = self.excluded(group, factor);
-                let voters = peers(self.apart(&partition.0.to_be_bytes(), factor, &excluded, preferred));
+                let voters = peers(self.select_nodes(&partition.0.to_be_bytes(), factor, &excluded, preferred));
                 Target { voters, learners: self.secondaries.get(&group).unwrap_or(&self.learners).clone() }
             }
             None => {
                 // Absence never leaves fewer than three votes: two tolerate no failure, even after the member has returned.
                 let needed = factor.clamp(3 - usize::from(tie_breaker.is_some()), META_VOTERS_MAX);
                 let voters =
-                    peers(self.apart(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed), &[]));
-                // Everybody follows the meta group.
+                    peers(self.select_nodes(META_RING_KEY, META_VOTERS_MAX, &self.excluded(group, needed), &[]));
+                // Every other member is a learner of the meta group.
                 let others = self.state.active().map(|(peer, _)| peer).filter(|peer| !voters.contains(peer));
                 Target { learners: others.collect(), voters }
             }
@@ -258,7 +258,7 @@ impl Plan<'_> {
         willing.min_by_key(|(peer, member)| (self.absent.contains(peer), &member.node)).map(|(peer, _)| peer)
     }
 
-    /// The absent members that a group of `copies` voters does without.
+    /// The absent members that a group of `copies` voters can do without.
     fn excluded(&self, group: GroupId, copies: usize) -> BTreeSet<PeerId> {
         let holders = self.absent_holders(group);
         // A drain that is under way must wait for an absent member rather than give up a copy.
@@ -299,9 +299,9 @@ impl Plan<'_> {
         ranks
     }
 
-    /// The nodes for a key, `preferred` and then nearest first, over as many zones as there are: one more in a zone only when
-    /// every other has as many. A node that does not say where it is stands for a zone of its own.
-    fn apart(
+    /// The nodes for a key, `preferred` and then nearest first, spread over the zones: a zone gets another replica only when every
+    /// other has as many. A node without a zone counts as a zone of its own.
+    fn select_nodes(
         &self,
         key: &[u8],
         count: usize,
@@ -328,10 +328,10 @@ impl Plan<'_> {
         let mut taken: BTreeMap<&String, usize> = BTreeMap::new();
         let mut found = Vec::with_capacity(count);
         while found.len() < count && !left.is_empty() {
-            let crowd =
+            let zone_load =
                 |node: &&NodeId| zones.get(*node).and_then(|zone| taken.get(zone)).copied().unwrap_or(0);
-            let least = left.iter().map(crowd).min().expect("some are left");
-            let at = left.iter().position(|node| crowd(node) == least).expect("it is one of theirs");
+            let least = left.iter().map(zone_load).min().expect("a candidate is left");
+            let at = left.iter().position(|node| zone_load(node) == least).expect("a candidate has the minimum");
             let node = left.remove(at);
             if let Some(zone) = zones.get(node) {
                 *taken.entry(zone).or_default() += 1;
@@ -342,16 +342,16 @@ impl Plan<'_> {
     }
 }
 
-/// The members one step nearer to the target; `None` where the group has them.
+/// The placement one step closer to the target; `None` if the group has reached it.
 fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
     let (voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
-    // A tie-breaker never takes the place of a copy. It moves last: its vote may be needed to let a dead node go.
-    let (comes, goes) = match exchange(Kind::Data, &voters, &target.voters) {
-        (None, None) => exchange(Kind::TieBreaker, &voters, &target.voters),
+    // A tie-breaker never replaces a copy. It moves last, because its vote may be needed to remove a dead node.
+    let (added, removed) = match next_voter_change(Kind::Data, &voters, &target.voters) {
+        (None, None) => next_voter_change(Kind::TieBreaker, &voters, &target.voters),
         of_data => of_data,
     };
-    if comes.is_none() && goes.is_none() {
-        // No vote moves. Copies that nobody wants go first: they make room.
+    if added.is_none() && removed.is_none() {
+        // No voter changes. Unwanted learners are removed first, to free space.
         let wanted = |peer: &PeerId| target.learners.contains(peer);
         if learners.iter().any(|peer| !wanted(peer)) {
             learners.retain(wanted);
@@ -360,45 +360,45 @@ fn next_target(group: &GroupDescriptor, target: &Target) -> Option<Target> {
         }
         return Some(Target { voters, learners });
     }
-    // In the ring's order, as far as they are to stay.
-    let in_order = target.voters.iter().copied().filter(|peer| voters.contains(peer) || Some(*peer) == comes);
-    let strays = voters.iter().copied().filter(|peer| !target.voters.contains(peer) && Some(*peer) != goes);
-    let after: Vec<_> = in_order.chain(strays).collect();
-    learners.retain(|peer| Some(*peer) != comes);
-    learners.extend(goes.filter(|peer| target.learners.contains(peer)));
+    // The voters that stay are listed in ring order.
+    let in_order = target.voters.iter().copied().filter(|peer| voters.contains(peer) || Some(*peer) == added);
+    let surplus = voters.iter().copied().filter(|peer| !target.voters.contains(peer) && Some(*peer) != removed);
+    let after: Vec<_> = in_order.chain(surplus).collect();
+    learners.retain(|peer| Some(*peer) != added);
+    learners.extend(removed.filter(|peer| target.learners.contains(peer)));
     Some(Target { voters: after, learners })
 }
 
-/// Which voter of a kind comes next, and which goes.
-fn exchange(kind: Kind, now: &[PeerId], then: &[PeerId]) -> (Option<PeerId>, Option<PeerId>) {
+/// The next voter of a kind to add, and the next to remove.
+fn next_voter_change(kind: Kind, current: &[PeerId], target: &[PeerId]) -> (Option<PeerId>, Option<PeerId>) {
     let of_kind =
         |peers: &[PeerId]| peers.iter().copied().filter(|peer| Kind::of(*peer) == kind).collect::<Vec<_>>();
-    let (now, then) = (of_kind(now), of_kind(then));
-    // A group that has too few grows before anybody goes, one that has too many shrinks before anybody comes.
-    let comes = then.iter().copied().find(|peer| now.len() <= then.len() && !now.contains(peer));
-    let goes = now.iter().copied().find(|peer| now.len() >= then.len() && !then.contains(peer));
-    (comes, goes)
+    let (current, target) = (of_kind(current), of_kind(target));
+    // A group with too few voters grows before any is removed, and one with too many shrinks before any is added.
+    let added = target.iter().copied().find(|peer| current.len() <= target.len() && !current.contains(peer));
+    let removed = current.iter().copied().find(|peer| current.len() >= target.len() && !target.contains(peer));
+    (added, removed)
 }
 
-/// The members without one that is on its way and not wanted any more as what it is to become: it may never
-/// arrive. `None` where there is none.
-fn called_off(group: &GroupDescriptor, target: &Target) -> Option<Target> {
-    let off = |places: &[ReplicaPlace], wanted: &[PeerId]| {
-        let is_off =
+/// The placement without one pending replica that is no longer wanted in its role, since it may never catch up. `None` if there is no
+/// such replica.
+fn cancel_pending(group: &GroupDescriptor, target: &Target) -> Option<Target> {
+    let find_cancelled = |places: &[ReplicaPlace], wanted: &[PeerId]| {
+        let is_cancelled =
             |place: &&ReplicaPlace| group.changing.contains(&place.replica) && !wanted.contains(&place.peer);
-        places.iter().find(is_off).map(|place| place.peer)
+        places.iter().find(is_cancelled).map(|place| place.peer)
     };
     let (mut voters, mut learners) = (peers_of(&group.replicas), peers_of(&group.learners));
-    if let Some(off) = off(&group.replicas, &target.voters) {
-        voters.retain(|peer| *peer != off);
-        let alike = |peer: &&PeerId| Kind::of(**peer) == Kind::of(off);
-        voters.extend(target.voters.iter().filter(alike).find(|peer| !voters.contains(peer)));
+    if let Some(cancelled) = find_cancelled(&group.replicas, &target.voters) {
+        voters.retain(|peer| *peer != cancelled);
+        let same_kind = |peer: &&PeerId| Kind::of(**peer) == Kind::of(cancelled);
+        voters.extend(target.voters.iter().filter(same_kind).find(|peer| !voters.contains(peer)));
         learners.retain(|peer| !voters.contains(peer));
-        learners.extend(Some(off).filter(|peer| target.learners.contains(peer)));
+        learners.extend(Some(cancelled).filter(|peer| target.learners.contains(peer)));
     } else {
-        // A learner may be on its way to a vote.
-        let off = off(&group.learners, &[&target.learners[..], &target.voters].concat())?;
-        learners.retain(|peer| *peer != off);
+        // A pending learner may still be wanted as a voter.
+        let cancelled = find_cancelled(&group.learners, &[&target.learners[..], &target.voters].concat())?;
+        learners.retain(|peer| *peer != cancelled);
     }
     Some(Target { voters, learners })
 }
@@ -407,15 +407,15 @@ fn peers_of(places: &[ReplicaPlace]) -> Vec<PeerId> {
     places.iter().map(|place| place.peer).collect()
 }
 
-/// Counts a move at each node that has a part in it, unless one has its hands full.
+/// Counts a move at each affected node. Returns false, and counts nothing, if one is at its limit.
 fn reserve(moves: &mut BTreeMap<PeerId, usize>, group: &GroupDescriptor, next: &Target) -> bool {
-    let parts = group.parts_in(&next.voters, &next.learners);
-    // A member that was replaced or removed does nothing.
+    let affected = group.affected_peers(&next.voters, &next.learners);
+    // A replaced or removed member does no work, so it has no limit.
     let free = |peer: &PeerId| moves.get(peer).is_none_or(|count| *count < MOVES_PER_NODE_MAX);
-    if !parts.iter().all(|peer| free(peer) || group.moves(*peer)) {
+    if !affected.iter().all(|peer| free(peer) || group.moves(*peer)) {
         return false;
     }
-    for peer in parts.into_iter().filter(|peer| !group.moves(*peer)) {
+    for peer in affected.into_iter().filter(|peer| !group.moves(*peer)) {
         *moves.entry(peer).or_default() += 1;
     }
     true

@@ -1,19 +1,19 @@
-//! What the meta group keeps for others: small values that it does not look into, changed by compare-and-set.
+//! Registers: small opaque values that the meta group replicates, changed by compare-and-set.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use kotoba_base::level::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
-/// Changes that are remembered, for those whose answer was lost.
+/// How many recent changes are recorded, so that a writer whose response was lost can learn the outcome.
 const WRITERS_MAX: usize = 64;
 
-/// Names a value. New ones are added at the end: the place in this list is their number in the log.
+/// Names a register. Add new variants at the end: the variant index is stored in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Register {
     /// Indexes and constraints.
     Catalogue,
-    /// Who may log on.
+    /// The user accounts.
     Users,
     /// How long history is kept, and what was erased. From feature level 9.
     Retention,
@@ -34,7 +34,7 @@ pub enum Register {
     MemberKeys,
 }
 
-/// All values.
+/// The values of all registers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Registers {
     version: u64,
@@ -42,24 +42,24 @@ pub struct Registers {
     writers: Vec<u64>,
 }
 
-/// Replaces a value, unless any was changed since it was read.
+/// A compare-and-set: replaces a value, unless any register has changed since it was read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RegisterChange {
-    /// Which one.
+    /// The register to change.
     pub register: Register,
     /// The [`Registers::version`] that was read.
     pub read: u64,
-    /// Tells this change from others.
+    /// A unique id of this change.
     pub writer: u64,
-    /// What it is to be.
+    /// The new value.
     pub value: Vec<u8>,
 }
 
 impl Registers {
     pub(super) const EMPTY: Self = Self { version: 0, values: BTreeMap::new(), writers: Vec::new() };
 
-    /// The [`Register::Settings`] that keep the behaviour of the release with a feature level. New clusters pass through the
-    /// first, whose release had no Cypher and so nothing that a setting changes.
+    /// The [`Register::Settings`] that preserve the behaviour of the release with this feature level. New clusters pass through the
+    /// first level, whose release had no Cypher and so nothing that a setting changes.
     #[doc(hidden)]
     #[must_use]
     pub fn implied_settings(level: FeatureLevel) -> Option<&'static [u8]> {
@@ -72,19 +72,19 @@ impl Registers {
         }
     }
 
-    /// How many changes there were.
+    /// The number of changes so far.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
     }
 
-    /// A value: empty until it is set.
+    /// A register's value, which is empty until it is set.
     #[must_use]
     pub fn get(&self, register: Register) -> &[u8] {
         self.values.get(&register).map_or(&[], Vec::as_slice)
     }
 
-    /// Makes a change, if nothing came between.
+    /// Applies a change, unless another was applied since its read.
     pub fn apply(&mut self, change: RegisterChange) {
         if change.read != self.version {
             return;
@@ -95,13 +95,13 @@ impl Registers {
         self.writers.truncate(WRITERS_MAX);
     }
 
-    /// Sets a value, whatever was changed before.
+    /// Sets a value unconditionally.
     #[doc(hidden)]
     pub fn set(&mut self, register: Register, value: Vec<u8>) {
         self.apply(RegisterChange { register, read: self.version, writer: 0, value });
     }
 
-    /// Removes what backups and branches do not get.
+    /// Removes the registers that backups and branches do not inherit.
     #[doc(hidden)]
     pub fn remove_transient(&mut self) {
         self.values.remove(&Register::NamedGraphs);
@@ -109,14 +109,14 @@ impl Registers {
         self.values.remove(&Register::MemberKeys);
     }
 
-    /// Whether a program needs feature level 10 to read them.
+    /// Whether reading the registers needs feature level 10.
     #[doc(hidden)]
     #[must_use]
     pub fn need_level_10(&self) -> bool {
         self.values.keys().any(|register| *register > Register::Retention)
     }
 
-    /// The same without what needs feature level 10.
+    /// Drops the registers that need feature level 10.
     #[doc(hidden)]
     #[must_use]
     pub fn below_level_10(mut self) -> Self {
@@ -124,14 +124,14 @@ impl Registers {
         self
     }
 
-    /// Whether a change was made. `None`: it still can be, or that is too long ago.
+    /// Whether a change was applied. `None`: it still can be, or it is too old to tell.
     #[must_use]
     pub fn has(&self, change: &RegisterChange) -> Option<bool> {
         let later = usize::try_from(self.version.checked_sub(change.read)?.checked_sub(1)?).ok()?;
         self.writers.get(later).map(|writer| *writer == change.writer)
     }
 
-    /// Their bytes.
+    /// Encodes the registers.
     ///
     /// # Panics
     /// Never: plain data always encodes.
@@ -140,7 +140,7 @@ impl Registers {
         postcard::to_allocvec(self).expect("plain data always encodes")
     }
 
-    /// Reads them back.
+    /// Decodes the registers.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_two_changes_of_one_version_the_first_is_made_and_both_learn_it() {
+    fn of_two_concurrent_changes_the_first_wins_and_both_learn_the_outcome() {
         let change = |read, writer: u8| RegisterChange {
             register: Register::Users,
             read,

@@ -1,11 +1,10 @@
 //! Consistent hashing with virtual nodes, and the hash that assigns keys to partitions.
 //!
-//! Each node stands on a circle of 2^64 places, as often as it has virtual nodes. A key's nodes
-//! are the first distinct ones met when walking clockwise from the key's own place (Karger et al.,
-//! 1997). A node that joins or leaves therefore moves only the keys next to its own places.
+//! Each node has one point per virtual node on a ring of 2^64 positions. A key's nodes are the first distinct ones clockwise from the
+//! key's position (Karger et al., 1997). A node that joins or leaves therefore moves only the keys next to its own points.
 //!
-//! The hashes are XXH3 with fixed seeds, written down by golden vectors in the tests: what every
-//! node computes must never change, whatever a library's default becomes.
+//! The hashes are XXH3 with fixed seeds, pinned by golden vectors in the tests: the results must never change, whatever a library's
+//! default becomes.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::fmt;
@@ -23,12 +22,12 @@ const KEY_SEED: u64 = 0x6b6f_746f_6261_0003;
 /// edge's that of its source.
 ///
 /// # Panics
-/// Where `partition_count` is zero, which no checked cluster has.
+/// If `partition_count` is zero, which no validated cluster has.
 #[must_use]
 pub fn partition_of(key: &[u8], partition_count: u32) -> PartitionId {
     assert!(partition_count > 0, "a cluster has at least one partition");
-    let place = xxh3_64_with_seed(key, PARTITION_SEED) % u64::from(partition_count);
-    PartitionId(u32::try_from(place).expect("a remainder of a u32 is a u32"))
+    let position = xxh3_64_with_seed(key, PARTITION_SEED) % u64::from(partition_count);
+    PartitionId(u32::try_from(position).expect("a remainder of a u32 is a u32"))
 }
 
 /// Why a ring refuses a node. The ring is unchanged.
@@ -38,7 +37,7 @@ pub enum RingError {
     AlreadyThere(NodeId),
     /// The node is not on the ring.
     NotThere(NodeId),
-    /// The name cannot be a node id.
+    /// The name is not a valid node id.
     InvalidName(NodeId),
     /// The number of virtual nodes is not within 1 to [`VIRTUAL_NODES_MAX`].
     VirtualNodes(usize),
@@ -64,19 +63,19 @@ impl fmt::Display for RingError {
 
 impl core::error::Error for RingError {}
 
-/// Nodes on the circle.
+/// A consistent-hashing ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HashRing {
-    /// Every node and how often it stands on the circle: its weight.
+    /// Every node with its weight, the number of its virtual nodes.
     weights: BTreeMap<NodeId, usize>,
-    /// The circle, clockwise. Follows from `weights`.
+    /// The virtual nodes, clockwise. Derived from `weights`.
     points: Vec<Point>,
 }
 
-/// One virtual node. Two at the same place are ordered by node, so that all compute one circle.
+/// One virtual node. Ties in position are ordered by node id, so that all nodes compute the same ring.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Point {
-    place: u64,
+    position: u64,
     node: NodeId,
 }
 
@@ -93,11 +92,10 @@ impl HashRing {
         Ok(ring)
     }
 
-    /// Puts a node on the ring as often as `virtual_nodes` says. Adding it again with the same
-    /// number changes nothing.
+    /// Adds a node with this many virtual nodes. Adding it again with the same number changes nothing.
     ///
     /// # Errors
-    /// Where the node is there with another weight, or a limit is broken.
+    /// If the node is on the ring with another weight, or a limit is exceeded.
     pub fn add(&mut self, node: NodeId, virtual_nodes: usize) -> Result<(), RingError> {
         if !node.is_valid() {
             return Err(RingError::InvalidName(node));
@@ -117,10 +115,10 @@ impl HashRing {
         Ok(())
     }
 
-    /// Takes a node off the ring.
+    /// Removes a node from the ring.
     ///
     /// # Errors
-    /// Where it is not there.
+    /// If the node is not on the ring.
     pub fn remove(&mut self, node: &NodeId) -> Result<(), RingError> {
         if self.weights.remove(node).is_none() {
             return Err(RingError::NotThere(node.clone()));
@@ -140,13 +138,12 @@ impl HashRing {
         self.weights.contains_key(node)
     }
 
-    /// The nodes for `key`, nearest first: exactly as many distinct ones as asked for, or all
-    /// there are.
+    /// The `count` distinct nodes nearest to `key`, nearest first, or all nodes if there are fewer.
     #[must_use]
     pub fn nodes_for_key(&self, key: &[u8], count: usize) -> Vec<&NodeId> {
         let wanted = count.min(self.weights.len());
-        let place = xxh3_64_with_seed(key, KEY_SEED);
-        let start = self.points.partition_point(|point| point.place < place);
+        let position = xxh3_64_with_seed(key, KEY_SEED);
+        let start = self.points.partition_point(|point| point.position < position);
         let (before, after) = self.points.split_at(start);
         let mut found: Vec<&NodeId> = Vec::with_capacity(wanted);
         for point in after.iter().chain(before) {
@@ -157,7 +154,7 @@ impl HashRing {
                 found.push(&point.node);
             }
         }
-        assert_eq!(found.len(), wanted, "every node stands on the circle at least once");
+        assert_eq!(found.len(), wanted, "every node has at least one point on the ring");
         found
     }
 
@@ -172,7 +169,7 @@ fn points_of(node: &NodeId, virtual_nodes: usize) -> impl Iterator<Item = Point>
     (0_u32..).take(virtual_nodes).map(move |number| {
         let mut bytes = Vec::from(node.0.as_bytes());
         bytes.extend(number.to_be_bytes());
-        Point { place: xxh3_64_with_seed(&bytes, POINT_SEED), node: node.clone() }
+        Point { position: xxh3_64_with_seed(&bytes, POINT_SEED), node: node.clone() }
     })
 }
 

@@ -1,20 +1,20 @@
 //! Tie-breakers: members that vote and hold no data.
 //!
-//! A tie-breaker gives the third vote to partitions that have two copies. Its replicas of them are the core's witnesses, and
-//! their groups accept a [lone copy](kotoba_consensus::raft::Configuration::lone_copy). Of the meta group it has an ordinary replica, since
-//! it has to know the map.
+//! A tie-breaker gives the third vote to partitions that have two copies. Its replicas of them are Raft witnesses, and their groups
+//! accept a [lone copy](kotoba_consensus::raft::Configuration::lone_copy). Its replica of the meta group is a full one, since it needs
+//! the map.
 //!
-//! A witness must never be taken for a replica with a state, nor the other way round. So a data directory is a tie-breaker's for
-//! ever or never, and its number says which: whoever knows where a replica lives knows what it is, by any map of any age.
+//! A witness must never be mistaken for a full replica, or vice versa. So a data directory never changes its kind, and its peer id
+//! encodes the kind: any map that locates a replica, however stale, also tells whether it is a witness.
 
 use super::{GroupDescriptor, ReplicaPlace};
 use crate::GroupIdExt as _;
 use kotoba_consensus::raft::{GroupId, PeerId};
 
-/// Set in the numbers of tie-breakers, from feature level 5 on. Counting never gets there.
+/// Set in the peer ids of tie-breakers, from feature level 5. The id counter never reaches this bit.
 const MARK: u64 = 1 << 63;
 
-/// What a data directory is let in as.
+/// The kind of member that a data directory is admitted as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Data,
@@ -26,7 +26,7 @@ impl Kind {
         if peer.is_tie_breaker() { Self::TieBreaker } else { Self::Data }
     }
 
-    /// The number of the directory that is let in as the `serial`th.
+    /// The peer id of the `serial`th admitted directory.
     pub(super) const fn peer(self, serial: u64) -> PeerId {
         match self {
             Self::Data => PeerId(serial),
@@ -59,7 +59,7 @@ pub(super) const fn serial(peer: PeerId) -> u64 {
 }
 
 impl GroupDescriptor {
-    /// The voters that are no tie-breakers.
+    /// The voters that are not tie-breakers.
     #[doc(hidden)]
     pub fn data_voters(&self) -> impl Iterator<Item = &ReplicaPlace> {
         self.replicas.iter().filter(|place| !place.peer.is_tie_breaker())

@@ -7,13 +7,13 @@ use alloc::collections::VecDeque;
 
 use super::Timestamp;
 
-/// Rounds that are remembered while the safe timestamp is behind them.
+/// The most closing rounds that are kept while the safe timestamp lags behind them.
 const ROUNDS_MAX: usize = 32;
 
 /// A replica's closed timestamp. `locks` has, for each transaction with intents, a timestamp that was issued before it wrote one.
 ///
-/// A transaction gets its commit timestamp after writing its intents, so it commits above that, or above the clock if it has none
-/// here yet. Single writes and one-phase commits land at the clock or above.
+/// A transaction gets its commit timestamp after writing its intents, so it commits above that timestamp, or above the clock if it has
+/// no intent here yet. Single writes and one-phase commits are written at or above the clock.
 #[must_use]
 pub fn closed_timestamp(clock: Timestamp, locks: impl IntoIterator<Item = Timestamp>) -> Timestamp {
     let clock = Timestamp(clock.0 + u64::from(mutant!(ClosedTimestampAboveClock)));
@@ -49,13 +49,13 @@ impl<I> Default for SafeTimestamp<I> {
 }
 
 impl<I: Copy> SafeTimestamp<I> {
-    /// Some replica of every partition is closed at it. Zero: none is known.
+    /// The safe timestamp, at which some replica of every partition is closed. Zero if none is known.
     #[must_use]
     pub const fn get(&self) -> Timestamp {
         self.safe
     }
 
-    /// Takes the closed timestamp of one replica of each partition. `None`: no replica has answered.
+    /// Updates the safe timestamp from the closed timestamp of one replica per partition. `None`: no replica has answered.
     pub fn on_closed(&mut self, partitions: impl IntoIterator<Item = Option<Timestamp>>) {
         let least = partitions
             .into_iter()
@@ -64,7 +64,7 @@ impl<I: Copy> SafeTimestamp<I> {
         self.safe = self.safe.max(least.flatten().unwrap_or_default());
     }
 
-    /// A round has its timestamp, which it requested after `began`. Rounds do not overlap.
+    /// Records a round's timestamp, which was requested after `began`. Rounds do not overlap.
     pub fn on_round(&mut self, timestamp: Timestamp, began: I) {
         while self.rounds.get(1).is_some_and(|(second, _)| *second <= self.coverage(self.safe)) {
             self.rounds.pop_front();
@@ -75,8 +75,8 @@ impl<I: Copy> SafeTimestamp<I> {
         self.rounds.push_back((timestamp, began));
     }
 
-    /// The leaders have admitted a reader at `timestamp`, and `changed` of them have an intent or a version from `since` on.
-    /// Returns whether none has, so that the round need not advance the clocks.
+    /// Records that the leaders have admitted a reader at `timestamp`, and that `changed` of them have an intent or a version from
+    /// `since` on. Returns whether none has, so that the round need not advance the clocks.
     pub fn on_admitted(&mut self, since: Timestamp, timestamp: Timestamp, changed: usize) -> bool {
         let is_unchanged = changed == 0 || changed == 1 && mutant!(RenewalIgnoresChange);
         if is_unchanged {
@@ -85,14 +85,14 @@ impl<I: Copy> SafeTimestamp<I> {
         is_unchanged
     }
 
-    /// The highest timestamp whose snapshot is known to be part of this one. It serves bookmarks up to there.
+    /// The highest timestamp whose snapshot is known to be contained in `snapshot`, which can serve bookmarks up to there.
     #[must_use]
     pub fn coverage(&self, snapshot: Timestamp) -> Timestamp {
         let (since, through) = self.unchanged;
         if snapshot >= since { snapshot.max(through) } else { snapshot }
     }
 
-    /// An instant before which nothing was acknowledged that a snapshot lacks.
+    /// The snapshot's freshness: an instant such that the snapshot contains every write acknowledged before it.
     #[must_use]
     pub fn complete_at(&self, snapshot: Timestamp) -> Option<I> {
         let covered = self.coverage(snapshot);

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use kotoba_base::InsertAll as _;
 
-/// Keys that are kept of one predicate.
+/// The most keys kept per predicate.
 const KEYS_MAX: usize = 8;
 
 /// The hash of one fact about an entity.
@@ -48,7 +48,7 @@ impl ConflictKey {
     }
 }
 
-/// A read depends on the entities that have all of these keys. Sorted, it ends with its narrow keys.
+/// A read depends on the entities that have all of these keys. When sorted, the narrow keys come last.
 pub type Predicate = Vec<ConflictKey>;
 
 /// A set of predicates.
@@ -78,7 +78,7 @@ impl Predicates {
         self.0.iter().map(|predicate| &predicate[..])
     }
 
-    /// The set without narrow keys: few predicates, which match all that the original ones do.
+    /// The set without narrow keys: fewer predicates, which match everything that the original ones do.
     #[must_use]
     pub fn coarsened(&self) -> Self {
         let mut coarse = Self::default();
@@ -106,9 +106,9 @@ impl Predicates {
         match self.0.range::<[ConflictKey], _>(from).next().filter(|first| first.starts_with(prefix)) {
             None => false,
             Some(first) if first.len() == prefix.len() || prefix.len() == KEYS_MAX => true,
-            Some(_) => keys.iter().enumerate().any(|(place, key)| {
+            Some(_) => keys.iter().enumerate().any(|(index, key)| {
                 prefix.push(*key);
-                let is_match = self.matches_after(prefix, &keys[place + 1..]);
+                let is_match = self.matches_after(prefix, &keys[index + 1..]);
                 prefix.pop();
                 is_match
             }),
@@ -145,7 +145,7 @@ impl Default for PropertySet {
 }
 
 impl PropertySet {
-    /// Names beyond which the set stands for all properties.
+    /// With more names than this, the set widens to `All`.
     const NAMES_MAX: usize = 256;
 
     /// Adds a property.
@@ -167,12 +167,12 @@ impl PropertySet {
     }
 }
 
-/// What a partition validates for a transaction.
+/// A transaction's read set in the form that a partition validates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReadKeys {
     /// The entities that the transaction has read, or would have if they existed.
     pub predicates: Predicates,
-    /// The properties that it has read of them.
+    /// The properties that the transaction has read of those entities.
     pub properties: PropertySet,
 }
 
@@ -218,7 +218,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_search_finds_what_a_test_of_each_predicate_finds(
+        fn the_trie_search_agrees_with_a_linear_scan(
             reads in vec(vec(0_u64..12, 0..5), 0..20),
             version in btree_set(0_u64..12, 0..8),
         ) {

@@ -6,8 +6,8 @@
 //!
 //! A commit that writes one partition may skip `Locking`, and return to it if its one entry is inconclusive.
 //!
-//! A large write set is *staged*: it is locked in chunks and resolved in pages, a window of them at a time, so that no log entry
-//! is long and other transactions get their turn in between.
+//! A large write set is *staged*: it is locked in chunks and resolved in pages, with a bounded window in flight, so that no log entry
+//! is large and other transactions can interleave.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -22,7 +22,7 @@ use super::{Attempt, Decision, Entry, Holder, Outcome, ReadKeys, Timestamp};
 /// A transaction that is ready to commit.
 #[derive(Clone, Debug)]
 pub struct Plan<W, R> {
-    /// Which run of the transaction this is.
+    /// The attempt that commits.
     pub attempt: Attempt,
     /// The start timestamp.
     pub from: Timestamp,
@@ -30,7 +30,7 @@ pub struct Plan<W, R> {
     pub primary: GroupId,
     /// The write set, which is not empty.
     pub writes: BTreeMap<GroupId, Vec<W>>,
-    /// The read set in the primary partition, if the commit may try one entry.
+    /// The read set in the primary partition, if a one-phase commit may be tried.
     pub reads: Option<LocalReads<R>>,
 }
 
@@ -41,7 +41,7 @@ pub enum LocalReads<R> {
     Versions(Vec<R>),
     /// Conflict keys.
     Keys(ReadKeys),
-    /// Conflict keys that stand for narrower predicates. After a match, the validation of a two-phase commit decides.
+    /// Coarsened conflict keys. If one matches a write, the commit falls back to the exact validation of a two-phase commit.
     CoarseKeys(ReadKeys),
     /// Conflict keys that cover the reads in this partition. The other partitions validate theirs first, at a commit timestamp.
     PartialKeys(ReadKeys),
@@ -54,7 +54,7 @@ pub struct Staging<W> {
     pub chunk_bytes: usize,
     /// No further chunk or page is proposed while this many bytes are in flight.
     pub window_bytes: usize,
-    /// The bytes of a write.
+    /// Returns the size of a write in bytes.
     pub size: fn(&W) -> usize,
 }
 
@@ -69,27 +69,27 @@ pub struct Request<W, R> {
     pub entry: Entry<W, R>,
 }
 
-/// An action that the coordinator asks its caller to take.
+/// An action for the coordinator's caller to perform.
 #[derive(Clone, Debug)]
 pub enum Output<W, R> {
-    /// Propose this, and tell [`Coordinator::on_outcome`].
+    /// Propose this entry, and call [`Coordinator::on_outcome`].
     Propose(Request<W, R>),
-    /// Get the commit timestamp, and tell [`Coordinator::on_timestamp`].
+    /// Get the commit timestamp, and call [`Coordinator::on_timestamp`].
     AllocateTimestamp,
-    /// Validate the read set at this timestamp, and tell [`Coordinator::on_validated`].
+    /// Validate the read set at this timestamp, and call [`Coordinator::on_validated`].
     Validate(Timestamp),
-    /// The transaction's outcome. Only cleanup follows, which others do as well.
+    /// The transaction's outcome. Only cleanup follows, which lock resolution can also do.
     Answer(Decision),
 }
 
-/// Takes a transaction from its first lock to the last resolved intent.
+/// Drives a transaction from its first lock to the last resolved intent.
 ///
-/// The coordinator may be lost at any moment: lock resolution removes the intents that it leaves.
+/// The coordinator may crash at any point: lock resolution cleans up the intents that it leaves.
 #[derive(Debug)]
 pub struct Coordinator<W, R> {
     attempt: Attempt,
     primary: GroupId,
-    parts: BTreeMap<GroupId, Part<W>>,
+    parts: BTreeMap<GroupId, PartitionWrites<W>>,
     phase: Phase,
     is_staged: bool,
     /// The start timestamp and the keys of a one-phase commit that waits for the validation in other partitions.
@@ -105,9 +105,9 @@ pub struct Coordinator<W, R> {
 
 /// The write set in one partition.
 #[derive(Debug)]
-struct Part<W> {
+struct PartitionWrites<W> {
     chunks: Vec<Chunk<W>>,
-    /// Chunks from this one on have not been proposed.
+    /// The index of the first chunk that has not been proposed.
     next: usize,
     /// Chunks that are proposed, or wait for the abort of a younger transaction.
     pending: usize,
@@ -136,12 +136,12 @@ enum Phase {
     EndingStaging,
     Allocating,
     Validating(Timestamp),
-    /// The commit waits for a renewal, so that it is the only request whose outcome can be unknown.
+    /// The commit waits for an in-flight renewal, so that the commit is the only request whose outcome can be unknown.
     Validated(Timestamp),
     /// The primary was told to commit.
     Committing,
     Aborting,
-    /// Intents are resolved.
+    /// The intents are being resolved.
     Ending(Decision),
     Ended,
 }
@@ -164,7 +164,7 @@ enum Purpose {
     Forget,
 }
 
-impl<W> Part<W> {
+impl<W> PartitionWrites<W> {
     fn new(writes: Vec<W>, staging: &Staging<W>) -> Self {
         let mut chunks: Vec<Chunk<W>> = Vec::new();
         for write in writes {
@@ -202,7 +202,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     #[must_use]
     pub fn with_staging(plan: Plan<W, R>, staging: &Staging<W>) -> Self {
         let Plan { attempt, from, primary, writes, reads } = plan;
-        let parts = writes.into_iter().map(|(partition, writes)| (partition, Part::new(writes, staging)));
+        let parts = writes.into_iter().map(|(partition, writes)| (partition, PartitionWrites::new(writes, staging)));
         let parts: BTreeMap<_, _> = parts.filter(|(_, part)| !part.chunks.is_empty()).insert_all();
         assert!(parts.contains_key(&primary), "the primary is a partition with writes");
         let bytes: usize = parts.values().flat_map(|part| &part.chunks).map(|chunk| chunk.bytes).sum();
@@ -252,7 +252,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.phase == Phase::Ended && self.outputs.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whether a request that met a lock may be proposed again under its number.
+    /// Whether a request that was blocked by a lock may be proposed again with the same request number.
     #[must_use]
     pub fn may_repeat(&self, number: u64) -> bool {
         self.in_flight.values().any(|purpose| match *purpose {
@@ -263,7 +263,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         })
     }
 
-    /// Whether the deciding entry is proposed or has committed. If not, a failure leaves the transaction aborted.
+    /// Whether the commit entry is proposed or has committed. If not, a failure leaves the transaction aborted.
     #[must_use]
     pub fn may_be_committed(&self) -> bool {
         let is_one_phase =
@@ -278,13 +278,13 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.is_preempted
     }
 
-    /// The partition that [`Output::Validate`] leaves out, because the commit's entry validates it.
+    /// The partition that [`Output::Validate`] skips, because the commit entry validates it.
     #[must_use]
     pub fn validated_by_entry(&self) -> Option<GroupId> {
         self.one_phase.as_ref().map(|_| self.primary)
     }
 
-    /// Renews the transaction's locks, unless it is decided or a renewal is in flight. Only for partitions that can stage.
+    /// Renews the transaction's locks, unless it is decided or a renewal is in flight. The partitions must support staging.
     pub fn renew(&mut self) {
         let is_undecided = matches!(self.phase, Phase::Locking | Phase::Allocating | Phase::Validating(_));
         if is_undecided && self.parts[&self.primary].locked > 0 && !self.is_renewing() {
@@ -293,7 +293,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         }
     }
 
-    /// The commit timestamp has arrived.
+    /// Handles the allocated commit timestamp.
     pub fn on_timestamp(&mut self, at: Timestamp) {
         if self.phase != Phase::Allocating {
             return;
@@ -301,18 +301,18 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.phase = Phase::Validating(at);
         if mutant!(CommitTimestampBeforeLocks)
             && self.one_phase.is_none()
-            && !self.parts.values().all(Part::is_locked)
+            && !self.parts.values().all(PartitionWrites::is_locked)
         {
             return self.lock_next();
         }
         self.validate_reads(at);
     }
 
-    /// The read set was validated. `is_same`: nothing in it has changed, and no older transaction is changing it.
-    pub fn on_validated(&mut self, is_same: bool) {
+    /// Handles the result of validation. `is_valid`: nothing in the read set has changed, and no older transaction is changing it.
+    pub fn on_validated(&mut self, is_valid: bool) {
         let Phase::Validating(at) = self.phase else { return };
         match self.one_phase.take() {
-            _ if !is_same => self.abort(),
+            _ if !is_valid => self.abort(),
             Some((from, reads)) => {
                 self.commit_one_phase(false, |writes| Entry::OnePhaseAt { from, at, reads, writes });
             }
@@ -389,7 +389,7 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.resolve_next();
     }
 
-    fn part(&mut self, partition: GroupId) -> &mut Part<W> {
+    fn part(&mut self, partition: GroupId) -> &mut PartitionWrites<W> {
         self.parts.get_mut(&partition).expect("the transaction writes in this partition")
     }
 
@@ -413,8 +413,8 @@ impl<W: Clone, R> Coordinator<W, R> {
         self.outputs.push_back(Output::Propose(Request { number, to, entry }));
     }
 
-    /// Proposes chunks as far as the window allows. The primary's first one goes alone: it creates the transaction record, without
-    /// which readers take an intent for aborted.
+    /// Proposes chunks as far as the window allows. The primary's first chunk goes alone: it creates the transaction record, without
+    /// which readers treat an intent as aborted.
     fn lock_next(&mut self) {
         let has_record = self.parts[&self.primary].locked > 0;
         let others_are_first = mutant!(PrimaryLockedLast)
@@ -434,7 +434,7 @@ impl<W: Clone, R> Coordinator<W, R> {
                 self.lock(ChunkId { partition, index });
             }
         }
-        if !self.parts.values().all(Part::is_locked) {
+        if !self.parts.values().all(PartitionWrites::is_locked) {
             return;
         }
         match self.phase {
@@ -524,7 +524,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     fn end(&mut self, decision: Decision) {
         self.phase = Phase::Ending(decision);
         self.outputs.push_back(Output::Answer(decision));
-        // The deciding entry has resolved one page.
+        // The commit or abort entry has already resolved one page at the primary.
         let primary = self.part(self.primary);
         if primary.chunks.len() == 1 {
             primary.locked = 0;
@@ -538,7 +538,7 @@ impl<W: Clone, R> Coordinator<W, R> {
     /// Resolves intents where no chunk is pending, as far as the window allows. When none are left, deletes the record.
     fn resolve_next(&mut self) {
         let Phase::Ending(decision) = self.phase else { return };
-        let is_due = |part: &Part<W>| part.locked > 0 && part.pending == 0 && !part.is_resolving;
+        let is_due = |part: &PartitionWrites<W>| part.locked > 0 && part.pending == 0 && !part.is_resolving;
         let due = self.parts.iter().filter(|(_, part)| is_due(part)).map(|(partition, _)| *partition);
         for partition in Vec::from_iter(due) {
             if self.bytes_in_flight >= self.window_bytes {

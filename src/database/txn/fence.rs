@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use kotoba_consensus::raft::{Configuration, Index, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-/// Where a replica's log ends, committed or not.
+/// The last index of a replica's log, committed or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     /// The replica.
     pub replica: ReplicaId,
-    /// Its last entry.
+    /// The index of its last entry.
     pub last: Index,
 }
 
@@ -27,36 +27,36 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// A fence at the end of a replica's log of the meta group. `None` while that is uncommitted, or the voters are changing.
+    /// A fence at the end of a replica's meta group log. `None` while the last entry is uncommitted, or the voters are changing.
     #[must_use]
     pub fn at(last: Index, committed: Index, configuration: &Configuration) -> Option<Self> {
         let is_settled = last == committed && !configuration.is_joint() && !configuration.lone_copy;
         is_settled.then(|| Self { index: last, voters: configuration.voters.clone() })
     }
 
-    /// The index that the partitions' leaders are told.
+    /// The index that is sent to the partition leaders.
     #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
-    /// The replicas that may be asked.
+    /// The voters that may be polled.
     #[must_use]
     pub fn voters(&self) -> &[ReplicaId] {
         &self.voters
     }
 
-    /// How many of them have to answer.
+    /// How many voters must respond.
     #[must_use]
     pub fn quorum(&self) -> usize {
         self.voters.len() / 2 + usize::from(!mutant!(MinorityUpholdsFence))
     }
 
-    /// Whether the fence still stood when the first of these answers was requested.
+    /// Whether the fence still held when the first of these responses was requested.
     #[must_use]
-    pub fn stands(&self, answers: &[LogEnd]) -> bool {
+    pub fn stands(&self, responses: &[LogEnd]) -> bool {
         let has_nothing_later =
-            |voter: &&ReplicaId| answers.iter().any(|end| end.replica == **voter && end.last <= self.index);
+            |voter: &&ReplicaId| responses.iter().any(|end| end.replica == **voter && end.last <= self.index);
         self.voters.iter().filter(has_nothing_later).count() >= self.quorum()
     }
 }
@@ -66,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_majority_of_its_own_voters_upholds_a_fence() {
+    fn a_fence_holds_only_with_a_majority_of_its_own_voters() {
         let members =
             Configuration { voters: [1, 2, 3, 4].map(ReplicaId).into(), ..Configuration::default() };
         assert_eq!(Fence::at(Index(8), Index(7), &members), None);
         let fence = Fence::at(Index(7), Index(7), &members).unwrap();
-        let stands = |answers: [(u64, u64); 3]| {
+        let stands = |responses: [(u64, u64); 3]| {
             fence.stands(
-                &answers.map(|(replica, last)| LogEnd { replica: ReplicaId(replica), last: Index(last) }),
+                &responses.map(|(replica, last)| LogEnd { replica: ReplicaId(replica), last: Index(last) }),
             )
         };
         assert!(stands([(1, 7), (2, 5), (4, 7)]));

@@ -1,4 +1,4 @@
-//! A summary of a transaction's read set and write set, for advisory locks. It may err either way: validation alone gives safety.
+//! A summary of a transaction's read set and write set, for advisory locks. It may err either way: validation alone ensures safety.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -8,11 +8,11 @@ use kotoba_base::InsertAll as _;
 
 use super::{ConflictKey, Predicate};
 
-/// Predicates, and written entities, beyond which a footprint keeps only its broad keys.
+/// With more predicates or written entities than this, a footprint keeps only their broad keys.
 const EXACT_MAX: usize = 64;
-/// Broad predicates that are kept. Further ones are left to validation.
+/// The most broad predicates that are kept. Further ones are left to validation.
 const PREDICATES_MAX: usize = 2 * EXACT_MAX;
-/// Keys that are kept of one predicate or entity.
+/// The most keys kept per predicate or entity.
 const KEYS_MAX: usize = 256;
 
 /// What a transaction reads and writes, in bounded space.
@@ -21,7 +21,7 @@ pub struct Footprint {
     reads: BTreeSet<Predicate>,
     writes: BTreeSet<BTreeSet<ConflictKey>>,
     has_coarse_reads: bool,
-    /// The written entities are taken to have every narrow key.
+    /// The written entities are assumed to have every narrow key.
     has_coarse_writes: bool,
 }
 
@@ -50,7 +50,7 @@ impl Footprint {
         }
     }
 
-    /// Takes the reads with these anchors for writes too, like `SELECT FOR UPDATE`. Returns whether there are any.
+    /// Treats the reads with these anchors as writes too, like `SELECT FOR UPDATE`. Returns whether there are any.
     pub fn read_for_update(&mut self, is_wanted: impl Fn(ConflictKey) -> bool) -> bool {
         let wanted = self.reads.iter().filter(|predicate| predicate.last().copied().is_some_and(&is_wanted));
         let wanted: Vec<Predicate> = wanted.cloned().collect();
@@ -69,7 +69,7 @@ impl Footprint {
         !self.has_coarse_reads && !self.has_coarse_writes
     }
 
-    /// The most selective key of each read, and whether the transaction writes the few entities that it finds by it.
+    /// The *anchor* (most selective key) of each read, and whether the transaction writes the few entities that the key selects.
     pub(super) fn anchors(&self) -> impl Iterator<Item = (ConflictKey, bool)> {
         self.reads.iter().filter_map(|predicate| {
             let anchor = *predicate.last()?;

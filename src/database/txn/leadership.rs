@@ -1,14 +1,14 @@
 //! Confirms the oracle's leadership with fewer messages than a heartbeat round.
 //!
-//! A majority that was still in the leader's term after a request began had elected no successor by then. The leader is one of them,
-//! and a requester that votes sends its own term along. So of three voters, no third one is asked.
+//! If a majority was still in the leader's term after a request began, no successor had been elected by then. The leader counts towards
+//! that majority, and a requester that is a voter piggybacks its own term. So with three voters, the third need not be polled.
 
 use alloc::vec::Vec;
 
 use kotoba_consensus::raft::{Index, Replica, ReplicaId, RoleKind, Term};
 use serde::{Deserialize, Serialize};
 
-/// A replica's term at some moment. It confirms only requests that began before.
+/// A replica's term at some instant. It confirms only requests that began before that instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TermReport {
     /// The replica.
@@ -32,12 +32,12 @@ pub struct Leadership {
     pub leader: TermReport,
     /// The voters.
     pub voters: Vec<ReplicaId>,
-    /// What has to be applied before the requests are answered.
+    /// The commit index, which must be applied before the requests are answered.
     pub commit: Index,
 }
 
 impl Leadership {
-    /// `None` unless the replica leads, knows what is committed, and has voters that are not changing.
+    /// `None` unless the replica is the leader, has committed an entry in its term, and no membership change is in progress.
     #[must_use]
     pub fn of(replica: &Replica) -> Option<Self> {
         let status = (replica.role().role == RoleKind::Leader && replica.has_committed_in_term())
@@ -52,8 +52,8 @@ impl Leadership {
         })
     }
 
-    /// Whether it led when each request began. `requests` has the report that came with each, and `polled` those that the leader has
-    /// asked for since.
+    /// Whether the replica was the leader when each request began. `requests` has the report that came with each request, and `polled`
+    /// the reports that the leader has collected since.
     #[must_use]
     pub fn is_confirmed(&self, requests: &[Option<TermReport>], polled: &[TermReport]) -> bool {
         let has_majority = |own: &Option<TermReport>| {

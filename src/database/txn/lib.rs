@@ -79,14 +79,14 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// One run of a transaction. In a lock conflict the smaller attempt, which is older, wins.
+/// One attempt of a transaction. In a lock conflict the smaller attempt, which is older, wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Attempt {
     /// The start timestamp of the transaction's first attempt.
     pub age: Timestamp,
     /// The id of the coordinator.
     pub coordinator: u64,
-    /// Tells the coordinator's attempts apart.
+    /// Distinguishes the coordinator's attempts.
     pub number: u64,
 }
 

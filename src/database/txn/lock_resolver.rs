@@ -34,7 +34,7 @@ pub enum LockAction {
 /// One reader's resolution of a lock. Lives as long as the read of that row.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockResolver {
-    forgotten: Option<Attempt>,
+    missing_record: Option<Attempt>,
     renewals: u64,
 }
 
@@ -58,11 +58,11 @@ impl LockResolver {
         match record {
             Some(&Record::Committed { at, .. }) => LockAction::Committed(at),
             // The holder has aborted. Or it was cleaned up everywhere meanwhile, and then this intent is gone.
-            None if self.forgotten == Some(holder.attempt) || mutant!(MissingRecordSkipsReread) => {
+            None if self.missing_record == Some(holder.attempt) || mutant!(MissingRecordSkipsReread) => {
                 LockAction::Ignore
             }
             None => {
-                self.forgotten = Some(holder.attempt);
+                self.missing_record = Some(holder.attempt);
                 LockAction::LookAgain
             }
             // The reader had its timestamp before it read the record, so the commit timestamp will be higher.

@@ -1,8 +1,8 @@
 //! Advisory locks: contending transactions queue here instead of aborting each other.
 //!
-//! A transaction that loses a conflict reports its [`Footprint`], whose keys are then *hot*. Every transaction learns the hot
-//! keys with its start timestamp, and one that writes a hot key takes a lock on its whole footprint at once. Waiters hold
-//! nothing, so there is no deadlock. Locks are granted in the order of arrival, so nobody starves.
+//! A transaction that loses a conflict reports its [`Footprint`], whose keys are then *hot*. Every transaction receives the hot keys
+//! with its start timestamp, and if it writes a hot key, locks its whole footprint at once. Waiters hold no locks, so there is no
+//! deadlock. Locks are granted in FIFO order, so no transaction starves.
 //!
 //! The table is in the memory of the node that issues timestamps. Losing it costs retries, never safety.
 
@@ -15,32 +15,32 @@ use kotoba_base::InsertAll as _;
 
 use super::{Attempt, ConflictKey, Footprint};
 
-/// How long a key stays hot after contention on it. It outlasts the first pauses of a driver's retries.
+/// How long a key stays hot after contention on it. This outlasts the first backoffs of a driver's retries.
 const HOT_FOR: Duration = Duration::from_secs(5);
 const HOT_FOR_MAX: Duration = Duration::from_secs(120);
-/// Hot keys, which travel with every timestamp. Those that would cool first give way.
+/// The most hot keys, which are sent with every timestamp. Those that expire first are evicted.
 const HOT_KEYS_MAX: usize = 128;
-/// Holders and waiters. Further transactions go on without a lock.
+/// The most holders and waiters. Further transactions proceed without a lock.
 const LOCKS_MAX: usize = 1024;
 
-/// The keys that transactions have recently contended for. `true`: readers lock it too, because its write comes in a later
-/// statement.
+/// The keys that transactions have recently contended for. A key maps to `true` if readers lock it too, because the write comes in a
+/// later statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotKeys(pub BTreeMap<ConflictKey, bool>);
 
 /// The state of a lock request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockStatus {
-    /// A conflicting transaction holds a lock, or came earlier.
+    /// A conflicting transaction holds a lock, or is ahead in the queue.
     Waiting,
-    /// The transaction may go on.
+    /// The transaction may proceed.
     Granted {
         /// The transaction has waited for a writer of its read set, so its snapshot is probably stale.
         is_stale: bool,
     },
 }
 
-/// The locks and hot keys of a cluster. Times are measured from any fixed moment.
+/// The locks and hot keys of a cluster. Times are measured from an arbitrary fixed epoch.
 #[derive(Debug, Default)]
 pub struct LockTable {
     /// In the order of arrival.
@@ -72,7 +72,7 @@ impl Lock {
 }
 
 impl LockTable {
-    /// A transaction has lost a conflict after running for `elapsed`. Its keys stay hot until a retry can have ended.
+    /// Records that a transaction has lost a conflict after running for `elapsed`. Its keys stay hot long enough for a retry.
     pub fn report(
         &mut self,
         now: Duration,
@@ -120,7 +120,7 @@ impl LockTable {
         }
     }
 
-    /// The state of an owner's request. An owner that the table does not know may go on.
+    /// The state of an owner's request. An unknown owner may proceed.
     #[must_use]
     pub fn status(&self, owner: Attempt) -> LockStatus {
         match self.position(owner).map(|at| &self.locks[at]) {
@@ -129,7 +129,7 @@ impl LockTable {
         }
     }
 
-    /// Ends a lock or a request.
+    /// Releases a lock, or cancels a request.
     pub fn release(&mut self, owner: Attempt) {
         if let Some(at) = self.position(owner) {
             self.locks.remove(at);

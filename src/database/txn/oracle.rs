@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Timestamp;
 
-/// A stable-leader window: a range of timestamps of which none was issued to a new partition leader. That stays true for ever, so any
-/// node may pass it on.
+/// A stable-leader window: a range of timestamps none of which was issued to a new partition leader. That fact never changes, so any
+/// node may forward a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderWindow {
     /// The exclusive lower bound.
@@ -21,9 +21,9 @@ pub struct LeaderWindow {
 /// What a timestamp is requested for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requester {
-    /// A new partition leader, or a caller that does not say.
+    /// A new partition leader, or a caller of unknown kind.
     Leader,
-    /// A commit, which shares its timestamp with no other.
+    /// A commit, which never shares its timestamp with another commit.
     Committer,
     /// Any other caller.
     Reader,
@@ -32,36 +32,36 @@ pub enum Requester {
 /// How far the wall clock may drift from the last anchor before a new one is logged.
 const DRIFT_MICROS_MAX: u64 = 100_000;
 
-/// Two readings of one moment, in microseconds.
+/// Simultaneous readings of the monotonic clock and the wall clock, in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
-    /// Since any fixed point. Never decreases.
+    /// Since an arbitrary fixed point. Never decreases.
     pub monotonic_micros: u64,
     /// Since 1970. May jump.
     pub unix_micros: u64,
 }
 
-/// Issues increasing timestamps. The group's state records up to which they are *reserved*. A leader issues only from its own
-/// reservations, so no timestamp is issued twice, and none costs a log entry. `T` identifies a requester.
+/// Issues increasing timestamps. The group's state records an upper bound up to which timestamps are *reserved*. A leader issues only
+/// from its own reservations, so no timestamp is issued twice, and none needs its own log entry. `T` identifies a requester.
 #[derive(Clone, Debug)]
 pub struct Oracle<T> {
-    /// Where the log of earlier leaders ends.
+    /// The last log index when this leader was elected.
     inherited: Index,
     /// How many timestamps are reserved at a time.
-    share: u64,
+    reservation_size: u64,
     /// Only multiples of this are issued.
     stride: u64,
     /// The last timestamp that was issued, or may have been. `None` until all reservations of earlier leaders are known.
     last: Option<Timestamp>,
     reserved: Timestamp,
-    /// The next timestamp is at least this one, which follows the monotonic clock.
+    /// A lower bound for the next timestamp, which follows the monotonic clock.
     due: Timestamp,
     /// The last anchor: a timestamp, and the clocks when it was due.
     anchor: Option<(Timestamp, ClockReading)>,
     /// The last timestamp that was issued to a new partition leader, or may have been.
-    succession: Timestamp,
+    last_leader_change: Timestamp,
     /// The upper bound of the latest proposed reservation.
-    asked_for: Timestamp,
+    requested: Timestamp,
     waiting: Vec<T>,
     /// Requesters that wait for the heartbeat round in progress.
     in_round: Vec<T>,
@@ -72,24 +72,24 @@ pub struct Oracle<T> {
 impl<T> Oracle<T> {
     /// The oracle of a leader whose log ended at `inherited` when it was elected.
     #[must_use]
-    pub const fn new(inherited: Index, share: u64) -> Self {
+    pub const fn new(inherited: Index, reservation_size: u64) -> Self {
         Self {
             inherited,
-            share,
+            reservation_size,
             stride: 1,
             last: None,
             reserved: Timestamp::ZERO,
             due: Timestamp::ZERO,
             anchor: None,
-            succession: Timestamp::ZERO,
-            asked_for: Timestamp::ZERO,
+            last_leader_change: Timestamp::ZERO,
+            requested: Timestamp::ZERO,
             waiting: Vec::new(),
             in_round: Vec::new(),
             confirmed: Vec::new(),
         }
     }
 
-    /// Leaves partitions room behind each timestamp from now on: see [`Timestamp::STRIDE`].
+    /// From now on, leaves room after each timestamp for partitions to use: see [`Timestamp::STRIDE`].
     pub const fn use_strides(&mut self) {
         self.stride = Timestamp::STRIDE;
     }
@@ -98,17 +98,17 @@ impl<T> Oracle<T> {
         Some(Timestamp((self.last?.0 + 1).max(self.due.0).next_multiple_of(self.stride)))
     }
 
-    /// The leader has applied its log up to `index`, and timestamps are reserved up to `reserved`.
+    /// Records that the leader has applied its log up to `index`, and that timestamps are reserved up to `reserved`.
     pub fn on_applied(&mut self, index: Index, reserved: Timestamp) {
         if index < self.inherited {
             return;
         }
         if self.last.is_none() {
             // An earlier leader may have issued any reserved timestamp.
-            let unsure = if mutant!(OracleReusesReservedRange) { self.share } else { 0 };
-            self.last = Some(Timestamp(reserved.0.saturating_sub(unsure)));
-            self.asked_for = reserved;
-            self.succession = if mutant!(NewOracleWindowTooWide) { Timestamp::ZERO } else { reserved };
+            let reused = if mutant!(OracleReusesReservedRange) { self.reservation_size } else { 0 };
+            self.last = Some(Timestamp(reserved.0.saturating_sub(reused)));
+            self.requested = reserved;
+            self.last_leader_change = if mutant!(NewOracleWindowTooWide) { Timestamp::ZERO } else { reserved };
         }
         self.reserved = reserved;
     }
@@ -126,25 +126,25 @@ impl<T> Oracle<T> {
     }
 
     /// Queues a request for a timestamp.
-    pub fn ask(&mut self, who: T) {
-        self.waiting.push(who);
+    pub fn ask(&mut self, requester: T) {
+        self.waiting.push(requester);
     }
 
     /// The upper bound of the next reservation to log, if one is due. It is due before the current range runs out.
     #[must_use]
     pub fn reservation(&mut self) -> Option<Timestamp> {
         let last = self.last?.max(self.due);
-        if last.0 + self.share / 2 < self.asked_for.0 {
+        if last.0 + self.reservation_size / 2 < self.requested.0 {
             return None;
         }
-        self.asked_for.0 = self.asked_for.max(self.due).0 + self.share;
-        Some(self.asked_for)
+        self.requested.0 = self.requested.max(self.due).0 + self.reservation_size;
+        Some(self.requested)
     }
 
     /// The reservation that the next timestamp has to wait for, if any.
     #[must_use]
     pub fn shortfall(&self) -> Option<Timestamp> {
-        (self.next()? > self.reserved).then_some(self.asked_for)
+        (self.next()? > self.reserved).then_some(self.requested)
     }
 
     /// Whether to start a heartbeat round. All requesters waiting now get a timestamp once it confirms leadership.
@@ -163,7 +163,7 @@ impl<T> Oracle<T> {
         &self.in_round
     }
 
-    /// A majority has acknowledged the round.
+    /// Records that a majority has acknowledged the round.
     pub fn on_confirmed(&mut self) {
         self.confirmed.append(&mut self.in_round);
     }
@@ -175,14 +175,14 @@ impl<T> Oracle<T> {
         self.confirmed.iter().any(may_lead) && !mutant!(OracleSkipsBarrier)
     }
 
-    /// Issues one timestamp to all confirmed requesters. They asked before any later leader issued timestamps.
+    /// Issues one timestamp to all confirmed requesters. Their requests arrived before any later leader issued timestamps.
     #[must_use]
     pub fn answer(&mut self) -> Option<(Timestamp, Vec<T>)> {
-        self.answer_telling(|_| Requester::Leader).map(|(window, askers)| (window.through, askers))
+        self.answer_telling(|_| Requester::Leader).map(|(window, requesters)| (window.through, requesters))
     }
 
-    /// Like [`Self::answer`], but only one committer is among them: call it again for the others. The issued timestamp is the
-    /// upper bound of the returned window.
+    /// Like [`Self::answer`], but serves at most one committer: call it again for the others. The issued timestamp is the upper bound
+    /// of the returned window.
     #[must_use]
     pub fn answer_telling(&mut self, kind: impl Fn(&T) -> Requester) -> Option<(LeaderWindow, Vec<T>)> {
         if mutant!(OracleSkipsLeadershipCheck) {
@@ -193,24 +193,24 @@ impl<T> Oracle<T> {
             return None;
         }
         self.last = Some(next);
-        if self.confirmed.iter().any(|who| kind(who) == Requester::Leader)
+        if self.confirmed.iter().any(|requester| kind(requester) == Requester::Leader)
             && !mutant!(OracleHidesLeaderChange)
         {
-            self.succession = next;
+            self.last_leader_change = next;
         }
         let mut has_committer = false;
-        let is_served = |who: &mut T| kind(who) != Requester::Committer || !replace(&mut has_committer, true);
+        let is_served = |requester: &mut T| kind(requester) != Requester::Committer || !replace(&mut has_committer, true);
         let served = self.confirmed.extract_if(.., is_served).collect();
-        Some((LeaderWindow { after: self.succession, through: next }, served))
+        Some((LeaderWindow { after: self.last_leader_change, through: next }, served))
     }
 
-    /// Whether confirmed requesters are left without a timestamp.
+    /// Whether any confirmed requester still waits for a timestamp.
     #[must_use]
     pub const fn has_confirmed(&self) -> bool {
         !self.confirmed.is_empty()
     }
 
-    /// The requesters that get no timestamp here any more, and must ask the next leader.
+    /// The unanswered requesters, which must retry at the next leader.
     pub fn into_waiting(self) -> impl Iterator<Item = T> {
         self.waiting.into_iter().chain(self.in_round).chain(self.confirmed)
     }

@@ -1,4 +1,4 @@
-//! The participant: applies transaction log entries to a partition's rows.
+//! The participant of two-phase commit: applies transaction log entries to a partition's rows.
 
 use alloc::vec::Vec;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Attempt, Decision, Holder, ReadKeys, Record, Timestamp};
 
-/// The rows of a partition, as an entry finds them. Equal on every replica that has applied the same entries.
+/// The rows of a partition when an entry is applied. They are equal on every replica that has applied the same entries.
 pub trait Rows {
     /// A change of one row.
     type Write;
@@ -33,7 +33,7 @@ pub trait Rows {
     /// Whether a write is based on the row's current version.
     fn fits(&mut self, write: &Self::Write) -> Result<bool, Self::Error>;
 
-    /// Whether a read would have the same result now, and meets no intent.
+    /// Whether a read would have the same result now, and finds no intent.
     fn is_as_read(&mut self, read: &Self::Read) -> Result<bool, Self::Error>;
 
     /// Checks reads at `since` against all later versions and against all intents.
@@ -69,7 +69,7 @@ pub enum Validity {
 /// An entry of a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Entry<W, R> {
-    /// Advances the partition clock: nothing is written below this timestamp any more.
+    /// Advances the partition clock: no later write gets a lower timestamp.
     Advance(Timestamp),
     /// A single write, outside any transaction.
     Write {
@@ -151,7 +151,7 @@ pub enum Entry<W, R> {
 }
 
 impl<W, R> Entry<W, R> {
-    /// The writes that it locks or commits.
+    /// The writes that the entry locks or commits.
     #[must_use]
     pub fn writes(&self) -> &[W] {
         match self {
@@ -170,13 +170,13 @@ impl<W, R> Entry<W, R> {
         }
     }
 
-    /// Whether it commits a transaction that has no intents.
+    /// Whether the entry commits a transaction that has no intents.
     #[must_use]
     pub const fn is_one_phase(&self) -> bool {
         matches!(self, Self::Transact { .. } | Self::OnePhase { .. } | Self::OnePhaseAt { .. })
     }
 
-    /// Whether it is a transaction's commit point.
+    /// Whether the entry is a transaction's commit point.
     #[must_use]
     pub const fn is_commit(&self) -> bool {
         self.is_one_phase() || matches!(self, Self::Commit { .. })
@@ -198,7 +198,7 @@ pub enum Outcome {
     Locked,
     /// Another transaction holds a lock on a row: nothing has changed.
     Met(Holder),
-    /// The single write has this timestamp.
+    /// The single write was applied at this timestamp.
     Written(Timestamp),
     /// The one-phase commit has this commit timestamp.
     Committed(Timestamp),
@@ -206,11 +206,11 @@ pub enum Outcome {
     Refused,
     /// The primary's decision.
     Decided(Decision),
-    /// A page of intents was resolved, and others are left. From feature level 8.
+    /// A page of intents was resolved, and more remain. From feature level 8.
     Unfinished,
     /// A one-phase commit has had no effect, and a two-phase commit may still succeed. From feature level 9.
     Inconclusive,
-    /// A batch of an import has created so many entities at this timestamp. Its others were there.
+    /// An import batch has created this many entities at this timestamp. Its other entities existed already.
     Imported(u32, Timestamp),
 }
 
@@ -235,12 +235,12 @@ impl Outcome {
 /// If the rows cannot be accessed.
 pub fn apply<R: Rows>(
     rows: &mut R,
-    here: GroupId,
+    partition: GroupId,
     entry: Entry<R::Write, R::Read>,
 ) -> Result<Outcome, R::Error> {
     Ok(match entry {
         Entry::Advance(to) => {
-            raise(rows, to)?;
+            advance_clock(rows, to)?;
             Outcome::Done
         }
         Entry::Write { write, after } => {
@@ -250,8 +250,8 @@ pub fn apply<R: Rows>(
             if !rows.fits(&write)? {
                 return Ok(Outcome::Refused);
             }
-            let clock = raise(rows, after)?;
-            let at = if rows.has_strides() { raise(rows, clock.for_single_write(true))? } else { clock };
+            let clock = advance_clock(rows, after)?;
+            let at = if rows.has_strides() { advance_clock(rows, clock.for_single_write(true))? } else { clock };
             rows.write(write, at)?;
             Outcome::Written(at)
         }
@@ -271,14 +271,14 @@ pub fn apply<R: Rows>(
         Entry::OnePhaseAt { from, at, reads, writes } => commit_at(rows, [from, at], &reads, writes)?,
         Entry::Lock { holder, writes } => {
             let outcome = lock(rows, holder, writes)?;
-            if outcome == Outcome::Locked && holder.primary == here {
+            if outcome == Outcome::Locked && holder.primary == partition {
                 rows.set_record(holder.attempt, Some(Record::Undecided))?;
             }
             outcome
         }
         Entry::Stage { holder, writes } => {
             // Atomicity: an abort between two chunks has removed the first, so the rest must not commit.
-            if holder.primary == here && !is_undecided(rows, holder.attempt)? {
+            if holder.primary == partition && !is_undecided(rows, holder.attempt)? {
                 if !mutant!(StagedChunkRecreatesRecord) {
                     return Ok(Outcome::Refused);
                 }
@@ -319,7 +319,7 @@ pub fn apply<R: Rows>(
                 unlock(rows, attempt, None)?;
                 Outcome::Decided(None)
             }
-            // Or the transaction has committed and was cleaned up: then it has no intents anywhere.
+            // The transaction has aborted, or it has committed and was cleaned up, in which case it has no intents anywhere.
             None => Outcome::Decided(None),
         },
         Entry::Finish { attempt, decision } => match unlock(rows, attempt, decision)? {
@@ -327,7 +327,7 @@ pub fn apply<R: Rows>(
             false => Outcome::Unfinished,
         },
         Entry::Forget(attempt) => {
-            // Without the record, the primary's own intents would be taken for aborted.
+            // Without the record, the primary's own intents would be treated as aborted.
             if let Some(Record::Committed { at, .. }) = rows.record(attempt)?
                 && !mutant!(CleanupSkipsPrimaryIntents)
                 && !unlock(rows, attempt, Some(at))?
@@ -350,7 +350,7 @@ fn commit_one_phase<R: Rows>(
     if let Some(refusal) = refusal(rows, &writes, if_locked)? {
         return Ok(refusal);
     }
-    let clock = raise(rows, from)?;
+    let clock = advance_clock(rows, from)?;
     match if rows.has_strides() { clock.for_one_phase() } else { Some(clock) } {
         Some(at) => write_all(rows, at, writes),
         None => Ok(if_locked),
@@ -390,7 +390,7 @@ fn refusal<R: Rows>(
 }
 
 fn write_all<R: Rows>(rows: &mut R, at: Timestamp, writes: Vec<R::Write>) -> Result<Outcome, R::Error> {
-    raise(rows, at)?;
+    advance_clock(rows, at)?;
     for write in writes {
         rows.write(write, at)?;
     }
@@ -418,7 +418,7 @@ fn lock<R: Rows>(rows: &mut R, holder: Holder, writes: Vec<R::Write>) -> Result<
     Ok(Outcome::Locked)
 }
 
-fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
+fn advance_clock<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
     let clock = rows.clock()?;
     if to > clock {
         rows.set_clock(to)?;
@@ -429,10 +429,10 @@ fn raise<R: Rows>(rows: &mut R, to: Timestamp) -> Result<Timestamp, R::Error> {
 /// Resolves a page of intents. A commit also advances the clock, so that later writes are ordered after the transaction.
 fn unlock<R: Rows>(rows: &mut R, attempt: Attempt, decision: Decision) -> Result<bool, R::Error> {
     let Some(at) = decision else { return rows.unlock(attempt, None) };
-    let number = if mutant!(IntentResolvedAtLocalClock) { rows.clock()? } else { at };
-    let is_resolved = rows.unlock(attempt, Some(number))?;
+    let timestamp = if mutant!(IntentResolvedAtLocalClock) { rows.clock()? } else { at };
+    let is_resolved = rows.unlock(attempt, Some(timestamp))?;
     if !mutant!(ResolveLeavesClockBehind) {
-        raise(rows, at)?;
+        advance_clock(rows, at)?;
     }
     Ok(is_resolved)
 }

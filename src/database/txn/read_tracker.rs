@@ -4,20 +4,20 @@ use kotoba_consensus::raft::Index;
 
 use super::{LeaderWindow, Timestamp};
 
-/// Admits readers, and keeps later writes above their timestamps. Each leader starts a new tracker: its predecessor's state is lost,
-/// so it first logs a fresh timestamp.
+/// Admits readers, and keeps later writes above their timestamps. Each leader starts a new tracker. Its predecessor's state is lost, so
+/// it first logs a fresh timestamp.
 #[derive(Clone, Debug)]
 pub struct ReadTracker {
-    /// Where the log of earlier leaders ends.
+    /// The last log index when this leader was elected.
     inherited: Index,
     /// Whether earlier leaders may have admitted readers.
     had_readers: Option<bool>,
-    is_wanted: bool,
+    has_read_request: bool,
     /// A fresh timestamp was allocated for this leader.
     has_timestamp: bool,
     /// The log index of that timestamp.
     first_logged: Option<Index>,
-    /// No write may land below this: the highest of the leader's timestamp and those of admitted readers.
+    /// The lower bound for writes: the maximum of the leader's timestamp and those of admitted readers.
     floor: Timestamp,
     /// The highest timestamp that this leader has logged.
     logged: Timestamp,
@@ -32,11 +32,11 @@ impl ReadTracker {
     #[must_use]
     pub const fn new(inherited: Index) -> Self {
         let (floor, logged) = (Timestamp::ZERO, Timestamp::ZERO);
-        let (had_readers, is_wanted, has_timestamp, first_logged) = (None, false, false, None);
+        let (had_readers, has_read_request, has_timestamp, first_logged) = (None, false, false, None);
         Self {
             inherited,
             had_readers,
-            is_wanted,
+            has_read_request,
             has_timestamp,
             first_logged,
             floor,
@@ -46,7 +46,7 @@ impl ReadTracker {
         }
     }
 
-    /// The leader has applied its log up to `index`, where the partition clock is `clock`.
+    /// Records that the leader has applied its log up to `index`, where the partition clock is `clock`.
     pub fn on_applied(&mut self, index: Index, clock: Timestamp) {
         if index >= self.inherited && self.had_readers.is_none() {
             self.had_readers = Some(clock > Timestamp::ZERO);
@@ -56,10 +56,10 @@ impl ReadTracker {
     /// Whether a timestamp must be allocated for the leader.
     #[must_use]
     pub fn needs_timestamp(&self) -> bool {
-        !self.has_timestamp && (self.is_wanted || self.had_readers == Some(true))
+        !self.has_timestamp && (self.has_read_request || self.had_readers == Some(true))
     }
 
-    /// The leader's timestamp has arrived. [`ReadTracker::before_write`] now asks to log it, even if there is nothing to write.
+    /// Handles the leader's timestamp. [`ReadTracker::before_write`] now asks to log it, even if there is nothing to write.
     pub fn on_timestamp(&mut self, allocated: Timestamp) {
         self.has_timestamp = true;
         if !mutant!(NewLeaderSkipsTimestamp) {
@@ -88,22 +88,22 @@ impl ReadTracker {
         self.first_logged.is_some()
     }
 
-    /// The meta group has committed its log up to `index`. Returns the fence that still holds writes back, if any.
+    /// Records that the meta group has committed its log up to `index`. Returns the fence that still blocks writes, if any.
     pub fn on_meta_commit(&mut self, index: Index) -> Option<Index> {
         self.fence.take_if(|fence| *fence < index);
         self.fence
     }
 
-    /// Whether a leader that has applied its log up to `applied` admits readers. If not, it is worth asking again soon.
+    /// Whether a leader that has applied its log up to `applied` admits readers. If not, retry soon.
     #[must_use]
     pub fn takes_readers(&mut self, applied: Index) -> bool {
-        self.is_wanted = true;
+        self.has_read_request = true;
         self.first_logged
             .is_some_and(|first_logged| first_logged <= applied || mutant!(ReadBeforeLeaderTimestamp))
     }
 
-    /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed that it led
-    /// throughout, or [is vouched for](Self::is_vouched_for).
+    /// Admits a reader. Any replica that has the leader's whole current log may serve it, once the leader has confirmed its leadership
+    /// for that whole time, or a [stable-leader window covers the reader](Self::is_vouched_for).
     pub fn admit(&mut self, timestamp: Timestamp) {
         self.floor = self.floor.max(timestamp);
         if mutant!(LeaderConfirmedWithoutQuorum) {
@@ -111,12 +111,12 @@ impl ReadTracker {
         }
     }
 
-    /// The timestamp below which nothing is written any more.
+    /// The lower bound for the timestamps of later writes.
     pub(super) const fn floor(&self) -> Timestamp {
         self.floor
     }
 
-    /// A majority has acknowledged a heartbeat round that began after this timestamp was issued.
+    /// Records that a majority has acknowledged a heartbeat round that began after this timestamp was issued.
     pub fn on_confirmed(&mut self, timestamp: Timestamp) {
         self.confirmed = self.confirmed.max(Some(timestamp));
     }
@@ -130,12 +130,12 @@ impl ReadTracker {
     /// The timestamp of the [`Advance`](super::Entry::Advance) that must be logged before the next write.
     #[must_use]
     pub fn before_write(&self) -> Option<Timestamp> {
-        let is_owed = self.has_timestamp && self.first_logged.is_none();
+        let needs_first_advance = self.has_timestamp && self.first_logged.is_none();
         let is_behind = self.floor > self.logged && !mutant!(ReadTimestampNotLogged);
-        (is_owed || is_behind).then_some(self.floor)
+        (needs_first_advance || is_behind).then_some(self.floor)
     }
 
-    /// The `Advance` to `timestamp` was appended at index `at`.
+    /// Records that the `Advance` to `timestamp` was appended at index `at`.
     pub fn on_logged(&mut self, timestamp: Timestamp, at: Index) {
         self.logged = self.logged.max(timestamp);
         if self.has_timestamp && self.first_logged.is_none() {

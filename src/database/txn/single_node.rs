@@ -5,7 +5,7 @@
 
 use super::{ReadTracker, Timestamp};
 
-/// What entries change, or what reads depend on.
+/// The kind of entity that entries change, or that reads depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WriteScope {
     /// Nodes, and no edges.
@@ -32,7 +32,7 @@ impl AppendCounts {
         self.nodes += u64::from(changes != WriteScope::Edges);
     }
 
-    /// The node leads a partition in a new term: entries may have gone, or come from another leader.
+    /// Counts an election as an append, because entries may have been truncated, or have come from another leader.
     pub fn on_elected(&mut self) {
         if !mutant!(SingleNodeIgnoresElection) {
             self.on_appended(WriteScope::All);

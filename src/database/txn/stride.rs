@@ -1,4 +1,4 @@
-//! Keeps commits apart without asking the oracle for each, from feature level 10.
+//! Timestamp strides, which keep commits distinct without a request to the oracle for each. From feature level 10.
 //!
 //! The oracle issues only the first timestamp of each *stride*, and a partition may use the others.
 //!
@@ -8,7 +8,7 @@
 //! | 1 | one-phase commits and single writes |
 //! | 2 | single writes from the first one on that could hide a version of offset 1 |
 //!
-//! So the snapshot just above a transaction's commit has its versions, and none of their successors.
+//! So the snapshot just above a transaction's commit timestamp has its versions, and none of their successors.
 
 use super::Timestamp;
 

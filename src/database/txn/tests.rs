@@ -1,11 +1,11 @@
-//! Commits step by step. The simulator runs them together with everything that can go wrong.
+//! Step-by-step tests of commits. The simulator runs them under faults.
 
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 
 use super::*;
 
-const HOME: GroupId = GroupId(1);
-const OTHER: GroupId = GroupId(2);
+const PRIMARY: GroupId = GroupId(1);
+const SECONDARY: GroupId = GroupId(2);
 
 fn attempt(age: u64) -> Attempt {
     Attempt { age: Timestamp(age), coordinator: 1, number: age }
@@ -13,10 +13,10 @@ fn attempt(age: u64) -> Attempt {
 
 type Commit = Coordinator<u32, u32>;
 
-fn commit(places: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
-    let writes = places.iter().map(|place| (*place, vec![place.0])).collect::<BTreeMap<_, _>>();
+fn commit(partitions: &[GroupId], reads: Option<Vec<u32>>) -> Commit {
+    let writes = partitions.iter().map(|partition| (*partition, vec![partition.0])).collect::<BTreeMap<_, _>>();
     let reads = reads.map(LocalReads::Versions);
-    Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: HOME, writes, reads })
+    Coordinator::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: PRIMARY, writes, reads })
 }
 
 /// The entries that the coordinator proposes now, and their partitions.
@@ -35,12 +35,12 @@ fn only(commit: &mut Commit) -> (u64, GroupId, Entry<u32, u32>) {
 }
 
 #[test]
-fn two_partitions_commit_at_a_number_drawn_behind_their_locks() {
-    let mut commit = commit(&[HOME, OTHER], None);
-    let holder = Holder { attempt: attempt(5), primary: HOME };
-    for place in [HOME, OTHER] {
+fn the_commit_timestamp_is_allocated_after_all_partitions_are_locked() {
+    let mut commit = commit(&[PRIMARY, SECONDARY], None);
+    let holder = Holder { attempt: attempt(5), primary: PRIMARY };
+    for partition in [PRIMARY, SECONDARY] {
         let (number, to, entry) = only(&mut commit);
-        assert_eq!((to, entry), (place, Entry::Lock { holder, writes: vec![place.0] }));
+        assert_eq!((to, entry), (partition, Entry::Lock { holder, writes: vec![partition.0] }));
         commit.on_outcome(number, Outcome::Locked);
     }
     assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
@@ -49,34 +49,34 @@ fn two_partitions_commit_at_a_number_drawn_behind_their_locks() {
     assert!(matches!(commit.poll_output(), Some(Output::Validate(Timestamp(9)))));
     commit.on_validated(true);
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (HOME, Entry::Commit { attempt: attempt(5), at, others: vec![OTHER] }));
+    assert_eq!((to, entry), (PRIMARY, Entry::Commit { attempt: attempt(5), at, others: vec![SECONDARY] }));
     commit.on_outcome(number, Outcome::Decided(Some(at)));
     assert!(matches!(commit.poll_output(), Some(Output::Answer(Some(Timestamp(9))))));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (OTHER, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
+    assert_eq!((to, entry), (SECONDARY, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
     commit.on_outcome(number, Outcome::Done);
     // Only now may the primary delete the record.
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (HOME, Entry::Forget(attempt(5))));
+    assert_eq!((to, entry), (PRIMARY, Entry::Forget(attempt(5))));
     commit.on_outcome(number, Outcome::Done);
     assert!(commit.has_ended());
 }
 
 #[test]
-fn a_younger_transaction_is_removed_and_an_older_one_wins() {
-    let mut commit = commit(&[HOME], None);
+fn a_younger_lock_holder_is_aborted_and_an_older_one_wins() {
+    let mut commit = commit(&[PRIMARY], None);
     let (lock, _, first) = only(&mut commit);
-    let younger = Holder { attempt: attempt(7), primary: OTHER };
+    let younger = Holder { attempt: attempt(7), primary: SECONDARY };
     commit.on_outcome(lock, Outcome::Met(younger));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (OTHER, Entry::Abort(attempt(7))));
+    assert_eq!((to, entry), (SECONDARY, Entry::Abort(attempt(7))));
     assert!(commit.may_repeat(lock));
     commit.on_outcome(number, Outcome::Decided(None));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (HOME, Entry::Finish { attempt: attempt(7), decision: None }));
+    assert_eq!((to, entry), (PRIMARY, Entry::Finish { attempt: attempt(7), decision: None }));
     commit.on_outcome(number, Outcome::Done);
-    assert_eq!(only(&mut commit), (lock, HOME, first), "the same request again");
-    let older = Holder { attempt: attempt(3), primary: OTHER };
+    assert_eq!(only(&mut commit), (lock, PRIMARY, first), "the same request again");
+    let older = Holder { attempt: attempt(3), primary: SECONDARY };
     commit.on_outcome(lock, Outcome::Met(older));
     assert!(!commit.may_repeat(lock));
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
@@ -84,8 +84,8 @@ fn a_younger_transaction_is_removed_and_an_older_one_wins() {
 }
 
 #[test]
-fn reads_that_have_changed_abort_it_everywhere() {
-    let mut commit = commit(&[HOME, OTHER], None);
+fn a_failed_validation_aborts_in_all_partitions() {
+    let mut commit = commit(&[PRIMARY, SECONDARY], None);
     for _ in 0..2 {
         let (number, ..) = only(&mut commit);
         commit.on_outcome(number, Outcome::Locked);
@@ -95,39 +95,39 @@ fn reads_that_have_changed_abort_it_everywhere() {
     assert!(matches!(commit.poll_output(), Some(Output::Validate(_))));
     commit.on_validated(false);
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (HOME, Entry::Abort(attempt(5))));
+    assert_eq!((to, entry), (PRIMARY, Entry::Abort(attempt(5))));
     commit.on_outcome(number, Outcome::Decided(None));
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (OTHER, Entry::Finish { attempt: attempt(5), decision: None }));
+    assert_eq!((to, entry), (SECONDARY, Entry::Finish { attempt: attempt(5), decision: None }));
     commit.on_outcome(number, Outcome::Done);
-    assert!(commit.has_ended(), "nobody remembers what was aborted");
+    assert!(commit.has_ended(), "an aborted transaction leaves no record");
 }
 
 #[test]
-fn one_entry_is_enough_within_a_partition() {
-    let mut commit = commit(&[HOME], Some(vec![4]));
+fn a_single_partition_commit_takes_one_entry() {
+    let mut commit = commit(&[PRIMARY], Some(vec![4]));
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (HOME, Entry::Transact { from: Timestamp(5), reads: vec![4], writes: vec![1] }));
+    assert_eq!((to, entry), (PRIMARY, Entry::Transact { from: Timestamp(5), reads: vec![4], writes: vec![1] }));
     commit.on_outcome(number, Outcome::Refused);
     assert!(matches!(commit.poll_output(), Some(Output::Answer(None))));
     assert!(commit.has_ended());
 }
 
 #[test]
-fn a_leader_writes_above_the_readers_it_let_in() {
+fn a_leader_writes_above_admitted_readers() {
     use kotoba_consensus::raft::Index;
     let mut read_tracker = ReadTracker::new(Index(4));
-    assert!(!read_tracker.takes_writes(), "what came before is not known yet");
+    assert!(!read_tracker.takes_writes(), "the inherited log is not applied yet");
     read_tracker.on_applied(Index(4), Timestamp(7));
     assert!(
         !read_tracker.takes_writes() && read_tracker.needs_timestamp(),
-        "somebody may have let readers in"
+        "an earlier leader may have admitted readers"
     );
     read_tracker.on_timestamp(Timestamp(9));
     assert!(
         read_tracker.takes_writes() && !read_tracker.takes_readers(Index(6)),
-        "its number is not in the log yet"
+        "its timestamp is not in the log yet"
     );
     assert_eq!(read_tracker.before_write(), Some(Timestamp(9)));
     read_tracker.on_logged(Timestamp(9), Index(6));
@@ -145,11 +145,11 @@ fn a_leader_writes_above_the_readers_it_let_in() {
 
 /// Writes are their own sizes: two fit in a chunk, and two chunks in the window.
 fn staged(primary: usize, other: usize) -> Commit {
-    let writes = [(HOME, vec![5; primary]), (OTHER, vec![5; other])].into();
+    let writes = [(PRIMARY, vec![5; primary]), (SECONDARY, vec![5; other])].into();
     let plan = Plan {
         attempt: attempt(5),
         from: Timestamp(5),
-        primary: HOME,
+        primary: PRIMARY,
         writes,
         reads: Some(LocalReads::Versions(Vec::new())),
     };
@@ -162,11 +162,11 @@ fn staged(primary: usize, other: usize) -> Commit {
 #[test]
 fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
     let mut commit = staged(7, 0);
-    let (holder, at) = (Holder { attempt: attempt(5), primary: HOME }, Timestamp(9));
+    let (holder, at) = (Holder { attempt: attempt(5), primary: PRIMARY }, Timestamp(9));
     let stage = |count| Entry::Stage { holder, writes: vec![5; count] };
     let renew = |is_staging| Entry::Renew { attempt: attempt(5), is_staging };
-    let mut step = |answers: &[(u64, Outcome)], expected: &[Entry<u32, u32>]| {
-        answers.iter().for_each(|(number, outcome)| commit.on_outcome(*number, *outcome));
+    let mut step = |outcomes: &[(u64, Outcome)], expected: &[Entry<u32, u32>]| {
+        outcomes.iter().for_each(|(number, outcome)| commit.on_outcome(*number, *outcome));
         assert_eq!(Vec::from_iter(proposed(&mut commit).into_iter().map(|(_, _, entry)| entry)), expected);
     };
     step(&[], &[Entry::Lock { holder, writes: vec![5; 2] }]);
@@ -186,7 +186,7 @@ fn a_large_write_set_is_locked_within_a_window_and_resolved_in_pages() {
     assert!(matches!(commit.poll_output(), Some(Output::Answer(Some(Timestamp(9))))));
     for outcome in [Outcome::Unfinished, Outcome::Unfinished, Outcome::Done] {
         let (number, to, entry) = only(&mut commit);
-        assert_eq!((to, entry), (HOME, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
+        assert_eq!((to, entry), (PRIMARY, Entry::Finish { attempt: attempt(5), decision: Some(at) }));
         commit.on_outcome(number, outcome);
     }
     assert_eq!(only(&mut commit).2, Entry::Forget(attempt(5)));
@@ -207,7 +207,7 @@ fn a_staged_commit_that_is_aborted_stops_locking_and_awaits_its_chunks() {
     assert!(commit.poll_output().is_none(), "the second chunk may still lock rows");
     commit.on_outcome(two.0, Outcome::Locked);
     let (number, to, entry) = only(&mut commit);
-    assert_eq!((to, entry), (OTHER, Entry::Finish { attempt: attempt(5), decision: None }));
+    assert_eq!((to, entry), (SECONDARY, Entry::Finish { attempt: attempt(5), decision: None }));
     commit.on_outcome(number, Outcome::Done);
     assert!(commit.has_ended());
 }
@@ -215,14 +215,14 @@ fn a_staged_commit_that_is_aborted_stops_locking_and_awaits_its_chunks() {
 #[test]
 fn an_inconclusive_one_phase_commit_goes_on_as_a_two_phase_commit() {
     let reads = ReadKeys { predicates: Predicates::default(), properties: PropertySet::All };
-    let (writes, reads) = ([(HOME, vec![1])].into(), Some(LocalReads::Keys(reads)));
+    let (writes, reads) = ([(PRIMARY, vec![1])].into(), Some(LocalReads::Keys(reads)));
     let mut commit =
-        Commit::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: HOME, writes, reads });
+        Commit::new(Plan { attempt: attempt(5), from: Timestamp(5), primary: PRIMARY, writes, reads });
     let (number, _, entry) = only(&mut commit);
     assert!(matches!(entry, Entry::OnePhase { .. }) && commit.may_be_committed());
     commit.on_outcome(number, Outcome::Inconclusive);
     let (next, _, entry) = only(&mut commit);
-    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), primary: HOME }, writes: vec![1] });
+    assert_eq!(entry, Entry::Lock { holder: Holder { attempt: attempt(5), primary: PRIMARY }, writes: vec![1] });
     assert!(next != number && !commit.may_be_committed());
 }
 
@@ -252,8 +252,8 @@ fn timestamps_follow_the_monotonic_clock_and_anchors_the_wall_clock() {
 fn other_partitions_validate_before_a_one_phase_commit_and_all_after_its_fallback() {
     let keys = ReadKeys { predicates: Predicates::default(), properties: PropertySet::All };
     let (from, writes, reads) =
-        (Timestamp(5), [(HOME, vec![1])].into(), Some(LocalReads::PartialKeys(keys.clone())));
-    let mut commit = Commit::new(Plan { attempt: attempt(5), from, primary: HOME, writes, reads });
+        (Timestamp(5), [(PRIMARY, vec![1])].into(), Some(LocalReads::PartialKeys(keys.clone())));
+    let mut commit = Commit::new(Plan { attempt: attempt(5), from, primary: PRIMARY, writes, reads });
     let validate = |commit: &mut Commit, at, skipped| {
         assert!(matches!(commit.poll_output(), Some(Output::AllocateTimestamp)));
         commit.on_timestamp(at);
@@ -262,7 +262,7 @@ fn other_partitions_validate_before_a_one_phase_commit_and_all_after_its_fallbac
         commit.on_validated(true);
         only(commit)
     };
-    let (number, _, entry) = validate(&mut commit, Timestamp(8), Some(HOME));
+    let (number, _, entry) = validate(&mut commit, Timestamp(8), Some(PRIMARY));
     assert_eq!(entry, Entry::OnePhaseAt { from, at: Timestamp(8), reads: keys, writes: vec![1] });
     assert!(commit.may_be_committed());
     commit.on_outcome(number, Outcome::Inconclusive);

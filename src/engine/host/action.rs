@@ -1,4 +1,4 @@
-//! What a host asks of the application.
+//! The outputs of a host: actions for the application to perform, and events.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
@@ -7,34 +7,34 @@ use kotoba_consensus::raft::{Configuration, GroupId, Index, PeerId, ReplicaId, R
 
 use super::{ReplicaError, RequestError, StateMachine, Task};
 
-/// Something to do. `T` is the application's tag of a request; `To` is the address of a packet.
+/// An action for the application to perform. `T` is the application's request tag; `To` is the address of a packet.
 #[must_use]
 pub enum Action<M: StateMachine, T, To = ReplicaId> {
     /// Send a packet. It may be lost, duplicated or delayed; reordering only costs throughput.
     Send {
         /// The recipient, which passes it to `receive`.
         to: To,
-        /// Its bytes, at most [`PACKET_BYTES_MAX`](super::PACKET_BYTES_MAX).
+        /// The encoded packet, at most [`PACKET_BYTES_MAX`](super::PACKET_BYTES_MAX) bytes.
         packet: Vec<u8>,
     },
     /// Run a task on the [`Storage`](super::Storage) and pass its result to `complete`. Tasks may run on any thread, in any
     /// order and concurrently, but none may be dropped.
     Task(Task<M>),
-    /// A proposal or a read has ended.
+    /// A proposal or a read has completed.
     Reply {
         /// The request's tag.
         tag: T,
         /// Its outcome.
         result: Result<Response<M::Reply>, RequestError>,
     },
-    /// A membership change or a leadership transfer has ended.
+    /// A membership change or a leadership transfer has completed.
     Reconfigured {
         /// The request's tag.
         tag: T,
         /// Its outcome.
         result: Result<(), RequestError>,
     },
-    /// Something worth logging.
+    /// An event to log.
     Event(Box<Event>),
 }
 
@@ -57,11 +57,11 @@ pub enum Event {
     Members(GroupId, Configuration),
     /// The log was compacted up to this entry.
     Compacted(GroupId, Index),
-    /// The state was replaced by a peer's snapshot at this entry.
+    /// The state machine was restored from a peer's snapshot at this index.
     SnapshotInstalled(GroupId, Index),
     /// This many log entries are damaged and are being fetched from peers.
     Repairing(GroupId, usize),
-    /// A disk operation failed for this reason. The replica continues.
+    /// A disk operation failed for this reason. The replica keeps running.
     Warning(GroupId, String),
     /// The disk is full (`true`) or has space again. Writes are retried.
     DiskFull(bool),
@@ -73,7 +73,7 @@ pub enum Event {
     GroupRemoved(GroupId),
     /// A peer's packets are overdue by [`Config::alarm_after`](super::Config::alarm_after) (`true`), or the alarm has ended.
     Silent(PeerId, bool),
-    /// For that long, a follower has lacked a committed entry or this replica has not applied one (`true`); or the alarm has ended.
+    /// A follower has lacked a committed entry, or this replica has not applied one, for `alarm_after` (`true`); or the alarm has ended.
     Lagging(GroupId, ReplicaId, bool),
 }
 

@@ -1,4 +1,4 @@
-//! Applying commands outside of `poll`.
+//! Background apply: tasks that run the state machine outside of `poll`.
 
 use alloc::{
     string::{String, ToString as _},
@@ -14,8 +14,8 @@ use crate::{
     storage::{Origin, guarded},
 };
 
-/// A state machine with a batch of committed commands, under [`ApplyMode::Background`](crate::ApplyMode::Background). It may
-/// take any time. A group has one at a time, and its reads wait for it.
+/// A state machine with a batch of committed commands, under [`ApplyMode::Background`](crate::ApplyMode::Background). The task may take
+/// any time. A group has one task at a time, and its reads wait for that task.
 #[must_use = "the group waits for its state machine"]
 pub struct ApplyTask<M> {
     pub(crate) origin: Origin,
@@ -40,7 +40,7 @@ impl<M: StateMachine> ApplyTask<M> {
         self.end(result.map(|()| replies))
     }
 
-    /// The machine and its commands, for code of your own, which may be `async`. Then call [`finish`](Self::finish).
+    /// The state machine and its commands, so that you can apply them yourself, also in `async` code. Then call [`finish`](Self::finish).
     pub fn parts(&mut self) -> (&mut M, &[(Position, Bytes)]) {
         (&mut self.machine, &self.commands)
     }

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::StartError;
 
-/// Identifies a cluster. Directories and packets of another cluster are refused.
+/// Identifies a cluster. Directories and packets of another cluster are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub u64);
 
@@ -27,7 +27,7 @@ impl ClusterId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The same on all members.
+    /// The cluster id, which must be the same on all members.
     pub cluster: ClusterId,
     /// Heartbeat interval, election timeout, leases.
     pub timing: Timing,
@@ -35,7 +35,7 @@ pub struct Config {
     pub limits: Limits,
     /// Seeds the election timeouts. Any value works: the replica id is mixed in.
     pub seed: u64,
-    /// A request without a result ends with an error after this time. Default: 10 s.
+    /// A request that has no result after this time fails. Default: 10 s.
     pub request_timeout: Duration,
     /// How long `add_voter` waits for the new member to catch up. Default: 10 minutes.
     pub catch_up_timeout: Duration,
@@ -64,7 +64,7 @@ pub enum ApplyMode {
     Inline,
     /// In the [`ApplyTask`](super::ApplyTask)s that `poll_apply` returns.
     Background {
-        /// While more committed entries than this wait at the leader, proposals end with `Busy`.
+        /// Proposals fail with `Busy` while the leader has more than this many committed but unapplied entries.
         backlog: u64,
     },
 }
@@ -95,7 +95,7 @@ impl Config {
     }
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
-        let (Self { timing, limits, .. }, most) = (self, Limits::default());
+        let (Self { timing, limits, .. }, defaults) = (self, Limits::default());
         let windows = [limits.inflight_messages, limits.reads_waiting, limits.writes_outstanding];
         let rules = [
             (!timing.heartbeat.is_zero(), "timing.heartbeat must not be zero"),
@@ -107,16 +107,16 @@ impl Config {
             ),
             (self.apply_batch > 0, "apply_batch must not be zero"),
             (
-                (1..=most.append_entries).contains(&limits.append_entries),
+                (1..=defaults.append_entries).contains(&limits.append_entries),
                 "limits.append_entries must be between 1 and its default",
             ),
             (
-                (1..=most.snapshot_chunk_bytes).contains(&limits.snapshot_chunk_bytes),
+                (1..=defaults.snapshot_chunk_bytes).contains(&limits.snapshot_chunk_bytes),
                 "limits.snapshot_chunk_bytes must be between 1 and its default",
             ),
-            (limits.append_bytes <= most.append_bytes, "limits.append_bytes must not exceed its default"),
+            (limits.append_bytes <= defaults.append_bytes, "limits.append_bytes must not exceed its default"),
             (
-                limits.uncommitted_bytes <= most.uncommitted_bytes,
+                limits.uncommitted_bytes <= defaults.uncommitted_bytes,
                 "limits.uncommitted_bytes must not exceed its default",
             ),
             (
@@ -128,7 +128,7 @@ impl Config {
     }
 }
 
-/// What a replica does if its storage is empty. With stored data, all three resume from it.
+/// How a replica starts if its storage is empty. If it has stored data, all three variants resume from that.
 ///
 /// A replica whose storage was lost has forgotten its votes and acknowledgements. It must [`Join`](Self::Join) under a new
 /// id; [`Resume`](Self::Resume) guards against starting it under the old one.
@@ -138,7 +138,7 @@ pub enum Start {
     Bootstrap(Vec<ReplicaId>),
     /// Waits until the leader of an existing group adds it.
     Join,
-    /// Refuses to start.
+    /// Fails to start.
     Resume,
 }
 
@@ -150,14 +150,13 @@ pub struct GroupConfig<M> {
     pub group: GroupId,
     /// The replica's id: the same at every start, and never reused after its data is lost.
     pub replica: ReplicaId,
-    /// What to do if nothing of the group is stored.
+    /// How to start if the host has no data for the group.
     pub start: Start,
     /// The state machine; `None` for a witness.
     pub machine: Option<M>,
     /// The peer of each replica. With `None`, replica `n` is on peer `n`.
     pub routes: Option<Routes>,
-    /// Deletes what is stored of the group. Set it for one start only, with a new replica id and routes,
-    /// to replace a damaged replica.
+    /// Deletes the group's stored data. To replace a damaged replica, set it for one start only, with a new replica id and routes.
     pub danger_discard: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The packets between hosts. `docs/engine/host.md` has the byte layout.
+//! The wire format of packets between hosts. `docs/engine/host.md` has the byte layout.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -12,7 +12,7 @@ use kotoba_storage::wal::{Packet, Payload};
 
 use super::{ClusterId, PacketError};
 
-/// No packet is longer. A transport should refuse a frame that claims more.
+/// The maximum size of a packet. A transport should reject a frame that claims to be larger.
 pub const PACKET_BYTES_MAX: usize = UNCOMMITTED_BYTES_MAX as usize + (8 << 20);
 
 const VERSION: u8 = 1;
@@ -27,21 +27,21 @@ pub struct Envelope {
     pub from: PeerId,
     /// The recipient.
     pub to: PeerId,
-    /// What it carries.
+    /// The packet's body.
     pub content: Content,
 }
 
-/// What a packet carries.
+/// The body of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A message of one group, with its entries or snapshot chunk.
     Message(Box<GroupMessage>, Payload),
-    /// The heartbeats of all groups.
+    /// The coalesced heartbeats of all groups.
     Heartbeats(Pulse),
 }
 
 impl Envelope {
-    /// The packet's bytes.
+    /// Encodes the packet.
     #[must_use]
     pub fn encode(&self, cluster: ClusterId) -> Vec<u8> {
         let payload_bytes = match &self.content {
@@ -67,7 +67,7 @@ impl Envelope {
                 for GroupMessage { group, message } in messages {
                     let message = message.encode();
                     out.put_u32_le(group.0);
-                    out.put_u16_le(u16::try_from(message.len()).expect("a heartbeat is a few numbers"));
+                    out.put_u16_le(u16::try_from(message.len()).expect("a heartbeat is shorter than 64 KiB"));
                     out.put_slice(&message);
                 }
             }
@@ -80,7 +80,7 @@ impl Envelope {
     /// Decodes a packet that arrived at `recipient`.
     ///
     /// # Errors
-    /// If it is malformed, or meant for another cluster or peer.
+    /// If the packet is malformed, or addressed to another cluster or peer.
     pub fn decode(mut bytes: Bytes, cluster: ClusterId, recipient: PeerId) -> Result<Self, PacketError> {
         let truncated = |_| MessageError::Malformed;
         if bytes.try_get_u32_le().map_err(truncated)? != crc32fast::hash(&bytes) {

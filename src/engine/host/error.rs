@@ -12,25 +12,25 @@ use kotoba_storage::wal::{Damage, DiskError, OpenError, WriteError};
 const REPLACE: &str =
     "next: remove this member from the group, delete its data, and let it join under a new id";
 
-/// Why a request has no result. Except after [`Unknown`](Self::Unknown), it had no effect and never will.
+/// Why a request failed. Except after [`Unknown`](Self::Unknown), the request had no effect and never will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// This replica does not lead, or the leader changed before the request was done. Retry at the named leader, or
-    /// anywhere after a pause if none is known.
+    /// This replica is not the leader, or the leader changed before the request completed. Retry at the named leader, or at any member
+    /// after a pause if none is known.
     NotLeader(Option<ReplicaId>),
-    /// Too much is in flight, or leadership is being transferred. Retry after a pause.
+    /// Too many requests are in flight, or leadership is being transferred. Retry after a pause.
     Busy,
     /// The command exceeds [`Limits::uncommitted_bytes`](kotoba_consensus::raft::Limits::uncommitted_bytes).
     TooLarge,
     /// The membership change is not possible now.
     Membership(ReconfigurationRefusal),
-    /// Leadership cannot be transferred: the target is no other voter, or no other voter has caught up.
+    /// Leadership cannot be transferred: the target is not another voter, or no other voter has caught up.
     NoSuccessor,
     /// The replica is stopped or absent, or a read timed out. Retry at another member.
     Unavailable,
-    /// The request may have taken effect, or may still: it timed out, a snapshot overtook it, or the replica stopped. Retry
-    /// only if applying it twice is harmless.
+    /// The request may have taken effect, or may still: it timed out, an installed snapshot covers its index, or the replica stopped.
+    /// Retry only if the request is idempotent.
     Unknown,
 }
 
@@ -55,11 +55,11 @@ impl core::error::Error for RequestError {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PacketError {
-    /// It comes from this peer of another cluster.
+    /// The packet comes from this peer of another cluster.
     OtherCluster(PeerId),
-    /// It is addressed to this other peer.
+    /// The packet is addressed to this other peer.
     OtherRecipient(PeerId),
-    /// It is damaged, truncated, or of an unknown version.
+    /// The packet is corrupt, truncated, or of an unknown version.
     Malformed(MessageError),
 }
 
@@ -91,15 +91,15 @@ impl From<MessageError> for PacketError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// The log does not hold the group, although it did before.
+    /// The group was stored here before, but is missing from the log.
     LogMissing,
-    /// More than the commands of entries is damaged, so peers cannot repair the log.
+    /// The damage is not limited to entry payloads, so peers cannot repair the log.
     LogDamaged(Option<Damage>),
     /// This entry is damaged, and the group has no other member that could repair it.
     LastCopyDamaged(Index),
-    /// The log and the state do not fit together: one of them was lost, damaged or rolled back.
+    /// The log and the state machine do not match: one of them was lost, damaged or rolled back.
     Inconsistent(RecoverError),
-    /// Committed entries from this one on cannot be read.
+    /// Committed entries from this index on cannot be read.
     EntriesUnreadable(Index),
     /// The state machine's storage failed with this error.
     Apply(String),
@@ -166,7 +166,7 @@ impl core::error::Error for ReplicaError {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A setting breaks this rule.
+    /// A setting violates this rule.
     Config(&'static str),
     /// The voters of [`Start::Bootstrap`](super::Start::Bootstrap) are not a valid configuration.
     Voters(ConfigurationError),
@@ -178,7 +178,7 @@ pub enum StartError {
     Disk(DiskError),
     /// The log cannot be opened.
     Log(OpenError),
-    /// The first state of a group cannot be written.
+    /// A group's initial state cannot be written.
     Write(WriteError),
     /// The replica cannot be recovered.
     Replica(ReplicaError),

@@ -1,7 +1,7 @@
 //! Replication lag in time: the age of the oldest committed entry that some replica lacks.
 //!
-//! A leader samples its commit index while a replica is behind it. A busy follower is always behind the newest entry, but soon
-//! passes each sample, so its lag stays small. A group whose replicas have everything keeps no samples.
+//! A leader samples its commit index while a replica is behind it. A busy follower is always behind the newest entry, but soon passes
+//! each sample, so its lag stays small. A group whose replicas have all caught up keeps no samples.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -11,7 +11,7 @@ use kotoba_consensus::raft::{Index, Instant};
 /// Samples kept per group.
 const SAMPLES_MAX: usize = 64;
 
-/// When commit indexes were first seen, oldest first.
+/// Samples of the commit index, each with the time when it was first seen, oldest first.
 #[derive(Debug, Default)]
 pub struct CommitHistory(VecDeque<(Instant, Index)>);
 
@@ -24,7 +24,7 @@ impl CommitHistory {
             samples.push_back((now, commit));
         }
         if samples.len() > SAMPLES_MAX {
-            // Dropping a sample can only understate the lag; the one between the closest neighbours does so least.
+            // Dropping a sample can only understate the lag. Dropping the one with the closest neighbours loses the least.
             let densest = (1..SAMPLES_MAX).min_by_key(|at| samples[at + 1].0.since(samples[at - 1].0));
             samples.remove(densest.expect("the range is not empty"));
         }

@@ -1,5 +1,5 @@
-//! A replicated state machine for any runtime, and the rules that the database shares. It must not own a thread, a socket or a clock,
-//! nor depend on the graph database.
+//! Raft replication of a state machine on any runtime (sans-IO), and the recovery and ordering rules that the database shares. This
+//! crate must not own a thread, a socket or a clock, nor depend on the graph database.
 //!
 //! You supply a [`StateMachine`], move packets, run disk tasks and pass the time. A [`Member`] does the rest: recovery, log
 //! repair, snapshots, compaction, membership changes and linearizable reads. [`Host`] does the same for many groups. Neither

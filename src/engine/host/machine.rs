@@ -10,7 +10,7 @@ use super::{SnapshotReader, SnapshotWriter};
 /// Why a snapshot could not be written or restored.
 pub type SnapshotError = Box<dyn core::error::Error + Send + Sync>;
 
-/// Why a machine's own storage could not apply a batch.
+/// Why a state machine's own storage could not apply a batch.
 pub type ApplyError = Box<dyn core::error::Error + Send + Sync>;
 
 /// A replicated state machine.
@@ -21,10 +21,10 @@ pub trait StateMachine {
     type Query;
     /// The result of a command or a query.
     type Reply;
-    /// A frozen view of the state.
+    /// A point-in-time view of the state.
     type Snapshot: Snapshot;
 
-    /// Applies a committed command. Positions ascend, with gaps for Raft's own entries.
+    /// Applies a committed command. Positions increase, with gaps for Raft's own entries.
     ///
     /// Answer an invalid command with a reply: a panic would repeat on every replica and at every restart. `command` may
     /// share a large buffer, so copy the parts that you keep.
@@ -33,8 +33,8 @@ pub trait StateMachine {
     /// Answers a query from the current state.
     fn query(&self, query: &Self::Query) -> Self::Reply;
 
-    /// Freezes the current state. A task writes the view while commands are applied or another snapshot is restored,
-    /// and neither may change it. The replica waits for this call, so a large state should be copy-on-write.
+    /// Takes a point-in-time view of the state. A task writes the view while commands are applied or another snapshot is restored, and
+    /// neither may change it. This call blocks the replica, so a large state should be copy-on-write.
     fn snapshot(&self) -> Self::Snapshot;
 
     /// Replaces the whole state with what [`Snapshot::write`] wrote. All bytes have passed a checksum.
@@ -65,20 +65,20 @@ pub trait StateMachine {
         Ok(())
     }
 
-    /// Whether a command may change the reply to a query; `true` is always safe. Only a new leader that reads under an
-    /// inherited [log lease](kotoba_consensus::raft::LeaseKind::Log) asks.
+    /// Whether a command may change the reply to a query; `true` is always safe. It is called only when a new leader reads under an
+    /// inherited [log lease](kotoba_consensus::raft::LeaseKind::Log).
     fn conflicts(command: &Bytes, query: &Self::Query) -> bool {
         let _ = (command, query);
         true
     }
 }
 
-/// A frozen view of a [`StateMachine`].
+/// A point-in-time view of a [`StateMachine`].
 pub trait Snapshot {
     /// Streams the state to a file. Equal states need not give equal bytes.
     ///
     /// # Errors
-    /// If it cannot be written. The log is kept, and another snapshot is taken later.
+    /// If the state cannot be written. The log is kept, and another snapshot is taken later.
     fn write(self, out: &mut SnapshotWriter<'_>) -> Result<(), SnapshotError>;
 }
 

@@ -13,20 +13,20 @@ use super::{
 };
 
 const GROUP: GroupId = GroupId(1);
-/// The timeout of a member that waits for nothing.
+/// The poll timeout of a member that has no deadline.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// One member of a Raft group, with its state machine.
 ///
-/// Calls queue work and [`poll`](Self::poll) does it, so whatever is queued between two polls shares packets and a flush.
-/// Every request carries a tag `T`, such as a reply channel, which comes back exactly once with the outcome.
+/// Calls queue work and [`poll`](Self::poll) does it, so all work queued between two polls shares packets and a flush. Every request
+/// carries a tag `T`, such as a reply channel, which is returned exactly once with the outcome.
 pub struct Member<M: StateMachine, T> {
     host: Host<M, T>,
     failure: Option<ReplicaError>,
 }
 
 impl<M: StateMachine, T> Member<M, T> {
-    /// Recovers the member from its disks, or creates it. This is the only call that waits for a disk.
+    /// Recovers the member from its disks, or creates it. This is the only call that blocks on disk I/O.
     ///
     /// `machine` is the initial state, or the reopened one if it has [its own storage](StateMachine::durable_index). `now` is
     /// a reading of a monotonic clock, such as the `Duration` since the process began.
@@ -54,8 +54,8 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.propose(GROUP, command, tag);
     }
 
-    /// Begins a linearizable read, at any member. Ends with [`Action::Reply`]. It uses the leader's lease if
-    /// [`Timing::lease`](kotoba_consensus::raft::Timing::lease) is set, and a round of heartbeats otherwise.
+    /// Starts a linearizable read, at any member. Ends with [`Action::Reply`]. The read uses the leader's lease if
+    /// [`Timing::lease`](kotoba_consensus::raft::Timing::lease) is set, and a heartbeat round (`ReadIndex`) otherwise.
     pub fn read(&mut self, query: M::Query, tag: T) {
         self.host.read(GROUP, query, ReadMode::Lease, tag);
     }
@@ -72,8 +72,8 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.reconfigure(GROUP, change, tag);
     }
 
-    /// At the leader: hands leadership to this voter, or to the best one. Ends with [`Action::Reconfigured`] when this member
-    /// has stepped down.
+    /// At the leader: transfers leadership to this voter, or to the best one. Ends with [`Action::Reconfigured`] when this member has
+    /// stepped down.
     pub fn transfer_leadership(&mut self, to: Option<ReplicaId>, tag: T) {
         self.host.transfer_leadership(GROUP, to, tag);
     }
@@ -83,10 +83,10 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.compact(GROUP);
     }
 
-    /// Takes a packet of another member, and returns its sender.
+    /// Handles a packet from another member, and returns its sender.
     ///
     /// # Errors
-    /// If it is malformed, or meant for another member or cluster. Log that and go on.
+    /// If the packet is malformed, or addressed to another member or cluster. Log the error and continue.
     pub fn receive(&mut self, packet: impl Into<Bytes>) -> Result<ReplicaId, PacketError> {
         self.host.receive(packet).map(|peer| ReplicaId(peer.0))
     }
@@ -96,17 +96,17 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.disconnected(PeerId(id.0));
     }
 
-    /// Takes the result of an [`Action::Task`].
+    /// Handles the result of an [`Action::Task`].
     pub fn complete(&mut self, completion: Completion<M>) {
         self.host.complete(completion);
     }
 
-    /// Under [`ApplyMode::Background`](super::ApplyMode::Background): the batch that the last polls have made ready.
+    /// The next batch to apply under [`ApplyMode::Background`](super::ApplyMode::Background), if a poll has prepared one.
     pub fn poll_apply(&mut self) -> Option<ApplyTask<M>> {
         self.host.poll_apply()
     }
 
-    /// Takes the result of an [`ApplyTask`].
+    /// Handles the result of an [`ApplyTask`].
     pub fn complete_apply(&mut self, completion: ApplyCompletion<M>) {
         self.host.complete_apply(completion);
     }
@@ -117,13 +117,13 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.metrics(GROUP)
     }
 
-    /// Stops the replica. The next polls end all pending requests.
+    /// Stops the replica. The next polls fail all pending requests.
     pub fn shut_down(&mut self) {
         self.host.shut_down();
     }
 
-    /// Does the pending work up to the next action. Call it until it returns `None`, then wait for a packet, a request, a
-    /// completion or the [`timeout`](Self::timeout). Read the clock anew for each call: that is how slow commands are noticed.
+    /// Does the pending work up to the next action. Call it until it returns `None`, then wait for a packet, a request, a completion or
+    /// the [`timeout`](Self::timeout). Read the clock again for each call: the member uses it to detect slow commands.
     ///
     /// # Errors
     /// If the replica has stopped because of its disk. All requests have ended by then; report the error and exit.
@@ -147,7 +147,7 @@ impl<M: StateMachine, T> Member<M, T> {
         self.failure.clone().filter(|_| !self.host.has_work()).map_or(Ok(None), Err)
     }
 
-    /// How long the next poll may wait, after one has returned `None`.
+    /// How long to wait at most before polling again, after a poll has returned `None`.
     #[must_use]
     pub fn timeout(&self, now: impl Into<Now>) -> Duration {
         self.host.deadline().map_or(IDLE, |deadline| deadline.since(now.into().monotonic).min(IDLE))
@@ -165,7 +165,7 @@ impl<M: StateMachine, T> Member<M, T> {
         self.host.replica(GROUP)
     }
 
-    /// The local state, which may be stale; `None` while a task has it, and once the replica is stopped.
+    /// The local state machine, which may be stale; `None` while a task owns it, and once the replica is stopped.
     #[must_use]
     pub fn machine(&self) -> Option<&M> {
         self.host.machine(GROUP)

@@ -13,7 +13,7 @@ use kotoba_consensus::{
 
 use crate::{Event, lag::CommitHistory};
 
-/// Samples within the time after which an alarm is raised.
+/// Samples per `alarm_after` interval.
 const SAMPLES_PER_ALARM: u32 = 8;
 
 /// A replica's state, for monitoring. Lags are sampled only with [`Config::alarm_after`](crate::Config::alarm_after).
@@ -30,13 +30,13 @@ pub struct GroupMetrics {
     pub followers: Vec<FollowerMetrics>,
 }
 
-/// A follower as its leader sees it.
+/// The leader's view of a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FollowerMetrics {
     /// The follower.
     pub id: ReplicaId,
-    /// The last entry that it has stored.
+    /// The follower's match index: the last entry that it has stored.
     pub matched: Index,
     /// The age of the oldest committed entry that it lacks.
     pub lag: Option<Duration>,
@@ -76,7 +76,7 @@ impl Monitor {
         let (expected, lagging, mut commits) =
             (mem::take(&mut self.expected), mem::take(&mut self.lagging), mem::take(&mut self.commits));
         for (id, replica) in node.groups() {
-            for peer in correspondents(replica).into_iter().filter_map(|other| node.peer_of(id, other)) {
+            for peer in expected_senders(replica).into_iter().filter_map(|other| node.peer_of(id, other)) {
                 self.expected.insert(peer, expected.get(&peer).copied().unwrap_or(now));
             }
             let progress = || replica.followers().chain([(replica.id(), replica.status().applied)]);
@@ -124,7 +124,7 @@ impl Monitor {
 }
 
 /// The members that a replica regularly hears from. Followers send each other nothing.
-fn correspondents(replica: &Replica) -> Vec<ReplicaId> {
+fn expected_senders(replica: &Replica) -> Vec<ReplicaId> {
     let (role, members) = (replica.role(), replica.configuration());
     match role.leader {
         _ if role.role == RoleKind::Leader => replica.followers().map(|(id, _)| id).collect(),

@@ -1,4 +1,4 @@
-//! Time slices for applying, without a clock: the time that is passed to the next `poll` tells what a batch has cost.
+//! Adaptive apply batching without a clock: the time passed to the next `poll` measures how long a batch took.
 
 use alloc::collections::VecDeque;
 use core::{mem, ops::Range, time::Duration};
@@ -20,7 +20,7 @@ fn time_slice(timing: &Timing) -> Duration {
 #[derive(Clone, Debug)]
 pub(crate) struct BatchSize {
     limit: usize,
-    /// Once batches have shrunk to one command: an upper bound of the cost that does not depend on the size, such as a flush.
+    /// An upper bound of the per-batch cost that does not depend on the size, such as a flush. Measured when the limit is one command.
     fixed_cost: Duration,
     last_end: Instant,
 }
@@ -54,7 +54,7 @@ impl BatchSize {
         self.decay(commands, time.end);
     }
 
-    /// Lowers a limit that batches do not use.
+    /// Lowers the limit while batches stay well below it.
     fn decay(&mut self, commands: usize, now: Instant) {
         self.limit = self.limit.min(commands.saturating_mul(GROWTH).max(SLOW_START).max(self.limit / 2));
         self.last_end = now;
@@ -69,12 +69,12 @@ pub(crate) struct Pacer {
     unmeasured: usize,
     /// The time spent applying in this round of polls.
     spent: Duration,
-    /// Groups that wait for the next reading or the next round.
+    /// Groups that wait for the next clock reading or the next round before they apply.
     pub(crate) postponed: VecDeque<GroupId>,
 }
 
 impl Pacer {
-    /// Takes the last two readings of the clock.
+    /// Charges the time between the last two clock readings to the commands applied in it.
     #[inline]
     pub(crate) fn observe(&mut self, time: Range<Instant>, timing: &Timing) {
         if self.unmeasured > 0 {
@@ -96,13 +96,13 @@ impl Pacer {
         self.unmeasured += commands;
     }
 
-    /// The caller has had its turn.
+    /// Resets the time slice, after control has returned to the caller.
     #[inline]
     pub(crate) fn begin_round(&mut self) {
         self.spent = Duration::ZERO;
     }
 
-    /// The caller may sleep now, so the next reading measures nothing.
+    /// The caller may sleep now, so the next clock reading does not measure the last batch.
     #[inline]
     pub(crate) fn idle(&mut self, now: Instant) {
         if self.unmeasured > 0 {

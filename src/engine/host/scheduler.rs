@@ -1,4 +1,4 @@
-//! [`Host`]: the engine under a first-in, first-out schedule.
+//! [`Host`]: a FIFO scheduler for the engine.
 
 use alloc::{
     boxed::Box,
@@ -22,14 +22,14 @@ use super::{
     pacing::Pacer,
 };
 
-/// Pieces of work in one round of polls, beyond a few for each that was queued when it began. Then the caller gets its turn, so
-/// that replaying a long log delays neither packets nor the flush.
+/// The work budget of one round of polls, plus a few items for each that was queued when the round began. Control then returns to the
+/// caller, so that replaying a long log delays neither packets nor the flush.
 const ROUND_WORK: usize = 64;
 
 /// The replicas of many groups on one peer. They share one log, one flush and one heartbeat packet per peer.
 ///
-/// The methods are those of [`Member`](super::Member), which documents them, with a group as their first argument. A group
-/// that cannot start or continue is reported as [`Event::Failed`], and the others go on.
+/// The methods are those of [`Member`](super::Member), which documents them, with a group as their first argument. A group that cannot
+/// start or continue is reported as [`Event::Failed`], and the others keep running.
 pub struct Host<M: StateMachine, T> {
     peer: PeerId,
     engine: Engine<M, T>,
@@ -39,11 +39,11 @@ pub struct Host<M: StateMachine, T> {
     /// The open batch of proposals of each group.
     batches: BTreeMap<GroupId, Batch<T>>,
     timers: BTreeMap<Instant, Vec<Step>>,
-    /// The latest time seen. The core must never see it go back.
+    /// The latest time seen, which keeps the core's clock monotonic.
     clock: Instant,
     /// When a tick was last queued in this round.
     ticked: Option<Instant>,
-    /// The work left in this round; `None` between rounds.
+    /// The work budget left in this round; `None` between rounds.
     budget: Option<usize>,
     pacer: Pacer,
     monitor: Monitor,
@@ -75,7 +75,7 @@ impl<T> Default for Batch<T> {
 }
 
 impl<M: StateMachine, T> Host<M, T> {
-    /// Recovers or creates the groups on these disks. Waits for the disks.
+    /// Recovers or creates the groups on these disks. Blocks on disk I/O.
     ///
     /// # Errors
     /// If a setting is invalid, or the disks fail or belong to another peer or cluster.
@@ -87,15 +87,15 @@ impl<M: StateMachine, T> Host<M, T> {
         now: impl Into<Now>,
     ) -> Result<(Self, Storage<D>), StartError> {
         config.validate()?;
-        let mut first_states = BTreeMap::new();
+        let mut initial_states = BTreeMap::new();
         for group in &groups {
-            if first_states.insert(group.group, first_state(peer, group)?).is_some() {
+            if initial_states.insert(group.group, initial_state(peer, group)?).is_some() {
                 return Err(StartError::Config("a group must be listed only once"));
             }
         }
         let now = now.into();
         let mut recovered =
-            engine::open(config, peer, disks, &groups, |group| first_states[&group.group].clone())?;
+            engine::open(config, peer, disks, &groups, |group| initial_states[&group.group].clone())?;
         let start = |group: GroupConfig<M>| {
             let (id, seed) = (group.group, recovered.engine.config().seed_of(group.group));
             recovered.start(now, group, seed).err().map(|error| (id, error))
@@ -124,13 +124,13 @@ impl<M: StateMachine, T> Host<M, T> {
     /// # Errors
     /// If a setting is invalid, the group is here already, or this replica was removed or lost. No event follows then.
     pub fn add_group(&mut self, group: GroupConfig<M>) -> Result<(), StartError> {
-        let first = first_state(self.peer, &group)?;
+        let first = initial_state(self.peer, &group)?;
         self.engine.add_group(group, first)
     }
 
-    /// Stops this host's replica of a group, and deletes its log and snapshots. That replica can never be started here again. If
-    /// the group lives on, remove it from the members first. Ends with [`Event::GroupRemoved`], also if it is repeated, or with
-    /// [`Event::Failed`].
+    /// Stops this host's replica of a group, and deletes its log and snapshots. That replica can never be started here again. If the
+    /// group continues elsewhere, remove the replica from its configuration first. Ends with [`Event::GroupRemoved`], also if the call
+    /// is repeated, or with [`Event::Failed`].
     ///
     /// # Errors
     /// If another replica of the group runs here, or the group is being added or removed. No event follows then.
@@ -159,7 +159,7 @@ impl<M: StateMachine, T> Host<M, T> {
         batch.bytes += bytes;
     }
 
-    /// Begins a linearizable read.
+    /// Starts a linearizable read.
     pub fn read(&mut self, group: GroupId, query: M::Query, mode: ReadMode, tag: T) {
         self.work.push_back(Work::Read(group, query, mode, tag));
     }
@@ -185,15 +185,15 @@ impl<M: StateMachine, T> Host<M, T> {
         self.engine.compact(group, retention);
     }
 
-    /// Says on which peers a group's replicas are.
+    /// Sets the peer of each of a group's replicas.
     pub fn set_routes(&mut self, group: GroupId, routes: Routes) {
         self.engine.set_routes(group, routes);
     }
 
-    /// Takes a packet, and returns its sender.
+    /// Handles a packet, and returns its sender.
     ///
     /// # Errors
-    /// If it is malformed or misdirected; it is dropped.
+    /// If the packet is malformed or misdirected. It is dropped.
     pub fn receive(&mut self, packet: impl Into<Bytes>) -> Result<PeerId, PacketError> {
         let envelope = Envelope::decode(packet.into(), self.engine.config().cluster, self.peer)?;
         let from = envelope.from;
@@ -206,17 +206,17 @@ impl<M: StateMachine, T> Host<M, T> {
         self.input(NodeInput::PeerClosed(peer));
     }
 
-    /// Takes the result of a task.
+    /// Handles the result of a task.
     pub fn complete(&mut self, completion: Completion<M>) {
         self.work.push_back(Work::Completion(completion));
     }
 
-    /// The next batch to apply in the background. Those of different groups may run concurrently.
+    /// The next batch to apply in the background. Batches of different groups may run concurrently.
     pub fn poll_apply(&mut self) -> Option<ApplyTask<M>> {
         self.engine.next_apply_task()
     }
 
-    /// Takes the result of an [`ApplyTask`].
+    /// Handles the result of an [`ApplyTask`].
     pub fn complete_apply(&mut self, completion: ApplyCompletion<M>) {
         self.work.push_back(Work::Applied(Box::new(completion)));
     }
@@ -265,7 +265,7 @@ impl<M: StateMachine, T> Host<M, T> {
         if let Some(event) = self.monitor.events.pop_front() {
             return Some(Action::Event(Box::new(event)));
         }
-        // The flush comes last, so that it covers all that was pending.
+        // Group commit: the flush comes last, so that it covers all pending writes.
         let batch = self.engine.take_batch();
         self.budget = self.budget.filter(|_| batch.is_some());
         if batch.is_none() && !self.has_work() {
@@ -318,7 +318,7 @@ impl<M: StateMachine, T> Host<M, T> {
         self.work.push_back(Work::Step(Step::Input(Box::new(input))));
     }
 
-    /// Does one piece of work. Returns whether there was one.
+    /// Runs one work item. Returns whether there was one.
     fn advance(&mut self, now: Now) -> bool {
         self.engine.excuse_lateness(now);
         if let Some(due) = self.timers.first_entry().filter(|first| *first.key() <= now.monotonic) {
@@ -349,7 +349,7 @@ impl<M: StateMachine, T> Host<M, T> {
         true
     }
 
-    /// Applies a batch of the group that has waited longest, and returns the core's input; `None` if there is no group or no time.
+    /// Applies a batch of the longest-waiting group, and returns the core's input; `None` if no group waits or the slice is used up.
     fn apply_postponed(&mut self, now: Now) -> Option<Option<NodeInput>> {
         let group = *self.pacer.postponed.front()?;
         let limit @ 1.. = self.pacer.allowance(now.monotonic, &self.engine.config().timing) else {
@@ -388,8 +388,8 @@ impl<M: StateMachine, T> Host<M, T> {
     }
 }
 
-/// What a replica begins with if its storage is empty.
-fn first_state<M>(peer: PeerId, group: &GroupConfig<M>) -> Result<Option<Restored>, StartError> {
+/// The initial Raft state of a replica whose storage is empty.
+fn initial_state<M>(peer: PeerId, group: &GroupConfig<M>) -> Result<Option<Restored>, StartError> {
     if group.routes.is_none() && group.replica.0 != peer.0 {
         return Err(StartError::Config("a replica whose id differs from its peer's needs routes"));
     }

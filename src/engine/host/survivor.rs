@@ -1,8 +1,8 @@
-//! Recovery from a lost majority.
+//! Disaster recovery after the permanent loss of a quorum.
 //!
-//! A survivor's data is copied into a new cluster, never continued: members that come back after all then have another cluster
-//! id, and can neither vote nor overwrite anything. The copy's history has only the survivor as a member, so no replica that
-//! joins ever sees a configuration with the old voters.
+//! A survivor's data is copied into a new cluster, never reused in place: old members that return have another cluster id, and can
+//! neither vote nor overwrite anything. The survivor is the only member in the copy's history, so no replica that joins ever sees a
+//! configuration with the old voters.
 
 use alloc::vec::Vec;
 
@@ -25,7 +25,7 @@ use crate::{
 /// Bytes of entries that are copied at a time.
 const COPY_BYTES: u64 = 4 << 20;
 
-/// The disks of a stopped member whose cluster has lost its majority for good.
+/// The disks of a stopped member whose cluster has permanently lost its quorum.
 #[derive(Debug)]
 pub struct Survivor<D> {
     config: Config,
@@ -40,7 +40,7 @@ impl<D: AppendDisk> Survivor<D> {
     /// Opens a member's disks with the settings that it ran with.
     ///
     /// # Errors
-    /// If they fail, are empty, or belong to another member or cluster.
+    /// If the disks fail, are empty, or belong to another member or cluster.
     pub fn open(config: &Config, peer: PeerId, disks: Disks<D>) -> Result<Self, StartError> {
         let Disks { log, mut snapshots } = disks;
         if log.list().map_err(StartError::Disk)?.is_empty() {
@@ -58,7 +58,7 @@ impl<D: AppendDisk> Survivor<D> {
 
     /// Copies these replicas to empty disks, each as the only member of its group in the cluster of `config`.
     ///
-    /// Acknowledged commands that this member lacks are lost, and all that it has are committed.
+    /// Acknowledged commands that this member lacks are lost, and all entries in its log become committed.
     ///
     /// # Errors
     /// If the cluster is the old one, `target` is not empty, or a replica is missing, damaged or a witness. No host opens an
@@ -111,11 +111,11 @@ impl<D: AppendDisk> Survivor<D> {
         }
         let files = self.listing.files.get(&id).map_or(&[][..], Vec::as_slice);
         let checkpoints = Checkpoints { disk: &self.snapshots, cluster: self.config.cluster, log, files };
-        // Without a checkpoint the machine may have its own storage, which the next start checks.
+        // Without a checkpoint the state machine may have its own storage, which the next start checks.
         let checkpoint =
             checkpoints.choose(log.start.position.index).map_err(StartError::Replica)?.checkpoint;
         if let Some(file) = checkpoint {
-            // No start has the boot count zero, so none chooses this name.
+            // Boot epochs are never zero, so no later file gets this name.
             let name = FileName { group: id, boot: BootEpoch(0), serial: 0 };
             file.copy(&self.snapshots, snapshots, name, config.cluster).map_err(StartError::Disk)?;
         }

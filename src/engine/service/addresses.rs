@@ -1,7 +1,7 @@
 //! Members' addresses, spread by gossip and stored in a file.
 //!
-//! They are not in the replicated state, because a member needs them to elect the leader that lets it apply its log. Each member is
-//! the authority on its own. A wrong address costs only liveness: every packet names its recipient.
+//! Addresses are not in the replicated state, because a member needs them to elect a leader before it can apply its log. Each member is
+//! authoritative for its own address. A wrong address costs only liveness: every packet names its recipient.
 
 use alloc::{collections::BTreeMap, string::String, vec, vec::Vec};
 
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Settings,
     serialized::{append, decode},
-    wire::checked,
+    wire::verify_checksum,
 };
 
 pub(crate) const FILE: &str = "addresses";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Address {
-    /// Its member's boot count, or zero if an operator gave it.
+    /// The member's boot epoch, or zero if an operator supplied the address.
     version: u64,
     text: String,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Address {
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook {
     entries: BTreeMap<ReplicaId, Address>,
-    /// The settings at the last start, by which a changed setting is told from an outdated one.
+    /// The configured addresses at the last start, which distinguish a changed setting from a stale one.
     configured: BTreeMap<ReplicaId, String>,
     own: ReplicaId,
     is_dirty: bool,
@@ -42,19 +42,19 @@ impl AddressBook {
             length => vec![0; length? as usize],
         };
         disk.read_at(FILE, 0, &mut bytes)?;
-        let contents = checked(&bytes).ok_or_else(|| DiskError::Failed("wrong checksum".into()))?;
+        let contents = verify_checksum(&bytes).ok_or_else(|| DiskError::Failed("wrong checksum".into()))?;
         let (entries, configured) = decode(contents).map_err(DiskError::Failed)?;
         Ok(Self { entries, configured, ..Self::default() })
     }
 
-    /// Takes the addresses that the operator has changed since the last start.
+    /// Adopts the addresses that the operator has changed since the last start.
     pub(crate) fn configure(&mut self, settings: &Settings, boot: u64) {
         for (&id, text) in &settings.addresses {
             if id == settings.id
                 || self.configured.get(&id) != Some(text)
                 || mutant!(LearnedAddressesForgotten)
             {
-                // With the version of what it replaces, gossip does not bring that back.
+                // Keeping the old entry's version stops gossip from restoring that entry.
                 let version =
                     if id == settings.id { boot } else { self.entries.get(&id).map_or(0, |old| old.version) };
                 self.entries.insert(id, Address { version, text: text.clone() });
@@ -71,8 +71,8 @@ impl AddressBook {
         ids.filter_map(|id| Some((id, self.entries.get(&id)?.clone()))).collect()
     }
 
-    /// Takes an operator's word, until the member itself says otherwise.
-    pub(crate) fn suggest(&mut self, id: ReplicaId, text: &str) {
+    /// Sets an address that an operator supplied. Gossip from the member itself overrides it.
+    pub(crate) fn set_from_operator(&mut self, id: ReplicaId, text: &str) {
         let version = self.entries.get(&id).map_or(0, |old| old.version);
         self.set(id, Address { version, text: text.into() });
     }
@@ -96,7 +96,7 @@ impl AddressBook {
         }
     }
 
-    /// The file's next contents, if it is outdated and no write is under way.
+    /// The file's new contents, if it is stale and no write is in flight.
     pub(crate) fn begin_write(&mut self) -> Option<Vec<u8>> {
         if !self.is_dirty || self.is_writing {
             return None;
@@ -108,7 +108,7 @@ impl AddressBook {
         Some(bytes)
     }
 
-    /// Returns the first error of a series.
+    /// Records a write's result. Returns only the first of consecutive errors.
     pub(crate) fn end_write(&mut self, result: Result<(), DiskError>) -> Option<DiskError> {
         self.is_writing = false;
         let had_failed = core::mem::replace(&mut self.has_failed, result.is_err());

@@ -5,16 +5,16 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a request has no result. A command with a client's id may be retried after any of them.
+/// Why a request failed. A command with a client id may be retried after any of these errors.
 // Variants are part of the wire and snapshot formats: add new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ServiceError {
-    /// It timed out or the replica stopped, and it may or may not take effect.
+    /// The request timed out or the replica stopped. It may or may not take effect.
     Unknown,
-    /// No effect: no leader took it in time.
+    /// No effect: no leader accepted the request in time.
     Unavailable,
-    /// No effect: too much is in flight.
+    /// No effect: too many requests are in flight.
     Busy,
     /// No effect: the group does not run on this member.
     NotHere,

@@ -1,4 +1,4 @@
-//! The leader's side: running its own and forwarded requests on the host. Each may arrive any number of times.
+//! The leader's side: executes local and forwarded requests on the host. A request may be delivered any number of times.
 
 use alloc::{
     collections::{BTreeSet, VecDeque},
@@ -15,15 +15,15 @@ use crate::{
     machine::{Answer, AnswerKind},
     serialized::append,
     sessions::{RequestId, Stamp},
-    wire::{CallId, Message, Operation, Verdict},
+    wire::{CallId, Message, Operation, AttemptResult},
 };
 
-/// Changes whose verdicts are kept, so that a late duplicate does not undo a later change.
+/// How many results of membership changes are cached, so that a late duplicate does not undo a later change.
 const CHANGES_KEPT: usize = 256;
 
 /// The host's tag of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket {
+pub(crate) struct RequestTag {
     pub(crate) requester: ReplicaId,
     pub(crate) call: CallId,
     pub(crate) group: GroupId,
@@ -31,23 +31,23 @@ pub(crate) struct Ticket {
 
 #[derive(Debug, Default)]
 pub(crate) struct Executor {
-    /// The requests that the host has.
-    running: BTreeSet<Ticket>,
-    /// Those of them that transfer leadership.
-    transfers: BTreeSet<Ticket>,
-    changes: VecDeque<(Ticket, Verdict)>,
-    /// When changes were first refused because too few voters answer.
-    lacking_quorum: VecDeque<(Ticket, Instant)>,
+    /// The requests in flight on the host.
+    running: BTreeSet<RequestTag>,
+    /// The leadership transfers among them.
+    transfers: BTreeSet<RequestTag>,
+    changes: VecDeque<(RequestTag, AttemptResult)>,
+    /// When each change was first refused because too few voters were reachable.
+    lacking_quorum: VecDeque<(RequestTag, Instant)>,
 }
 
 impl Executor {
-    pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
-        self.running.contains(&ticket)
+    pub(crate) fn is_running(&self, request_tag: RequestTag) -> bool {
+        self.running.contains(&request_tag)
     }
 
-    /// Returns false if the host has it already.
-    pub(crate) fn begin_read(&mut self, ticket: Ticket) -> bool {
-        self.running.insert(ticket)
+    /// Marks a read as in flight. Returns false if it already was.
+    pub(crate) fn begin_read(&mut self, request_tag: RequestTag) -> bool {
+        self.running.insert(request_tag)
     }
 }
 
@@ -55,8 +55,8 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn retry(error: RequestError) -> Verdict {
-    Verdict::Retry(match error {
+fn retry(error: RequestError) -> AttemptResult {
+    AttemptResult::Retry(match error {
         RequestError::NotLeader(_) | RequestError::Unavailable | RequestError::TooLarge => {
             ServiceError::Unavailable
         }
@@ -71,19 +71,19 @@ impl<M: ServiceMachine, T> Service<M, T> {
         (role.role == RoleKind::Leader).then_some(role.term)
     }
 
-    pub(crate) fn execute(&mut self, ticket: Ticket, term: Term, operation: Operation, body: &[u8]) {
-        if !self.executor.running.insert(ticket) {
+    pub(crate) fn execute(&mut self, request_tag: RequestTag, term: Term, operation: Operation, body: &[u8]) {
+        if !self.executor.running.insert(request_tag) {
             return;
         }
-        if self.term_as_leader(ticket.group) != Some(term) {
-            return self.respond(ticket, Verdict::Retry(ServiceError::Unavailable), &[]);
+        if self.term_as_leader(request_tag.group) != Some(term) {
+            return self.respond(request_tag, AttemptResult::Retry(ServiceError::Unavailable), &[]);
         }
         match operation {
-            // In the log it would stop every replica.
+            // A malformed entry in the log would stop every replica.
             Operation::Propose if postcard::take_from_bytes::<RequestId<'_>>(body).is_err() => {
                 self.respond(
-                    ticket,
-                    Verdict::Failed(ServiceError::Refused("the request is malformed".into())),
+                    request_tag,
+                    AttemptResult::Failed(ServiceError::Refused("the request is malformed".into())),
                     &[],
                 );
             }
@@ -96,103 +96,103 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 let mut entry = Vec::with_capacity(body.len() + 16);
                 append(&mut entry, &stamp);
                 entry.extend_from_slice(body);
-                self.host.propose(ticket.group, entry, ticket);
+                self.host.propose(request_tag.group, entry, request_tag);
             }
-            Operation::Change(change, first_leader) => self.execute_change(ticket, &change, first_leader),
+            Operation::Change(change, first_leader) => self.execute_change(request_tag, &change, first_leader),
         }
     }
 
-    fn execute_change(&mut self, ticket: Ticket, change: &Change, first_leader: Option<ReplicaId>) {
-        let (group, own) = (ticket.group, Some(self.settings.id));
-        if let Some((_, verdict)) = self.executor.changes.iter().find(|(ended, _)| *ended == ticket) {
-            return self.respond(ticket, verdict.clone(), &[]);
+    fn execute_change(&mut self, request_tag: RequestTag, change: &Change, first_leader: Option<ReplicaId>) {
+        let (group, own) = (request_tag.group, Some(self.settings.id));
+        if let Some((_, outcome)) = self.executor.changes.iter().find(|(ended, _)| *ended == request_tag) {
+            return self.respond(request_tag, outcome.clone(), &[]);
         }
         if let Change::AddVoter(id, address) | Change::AddLearner(id, address) = change {
             if !self.host.replica(group).is_some_and(|replica| replica.configuration().is_voter(*id)) {
-                self.addresses.suggest(*id, address);
+                self.addresses.set_from_operator(*id, address);
             } else if matches!(change, Change::AddLearner(..)) {
                 let error = ServiceError::Refused("the member is a voter already".into());
-                return self.respond(ticket, Verdict::Failed(error), &[]);
+                return self.respond(request_tag, AttemptResult::Failed(error), &[]);
             }
         }
         match *change {
-            Change::AddVoter(id, _) => self.host.add_voter(group, id, ticket),
+            Change::AddVoter(id, _) => self.host.add_voter(group, id, request_tag),
             Change::AddLearner(id, _) => {
-                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), ticket);
+                self.host.reconfigure(group, ConfigurationChange::AddLearner(id), request_tag);
             }
-            Change::Remove(id) => self.host.reconfigure(group, ConfigurationChange::Remove(id), ticket),
+            Change::Remove(id) => self.host.reconfigure(group, ConfigurationChange::Remove(id), request_tag),
             Change::TransferLeadership(to) if to == own || to.is_none() && first_leader != own => {
-                self.on_changed(ticket, Ok(()));
+                self.on_changed(request_tag, Ok(()));
             }
             Change::TransferLeadership(to) => {
-                self.executor.transfers.insert(ticket);
-                self.host.transfer_leadership(group, to, ticket);
+                self.executor.transfers.insert(request_tag);
+                self.host.transfer_leadership(group, to, request_tag);
             }
         }
     }
 
     pub(crate) fn on_answer(
         &mut self,
-        ticket: Ticket,
+        request_tag: RequestTag,
         result: Result<Response<Answer<M::Reply>>, RequestError>,
     ) {
         match result.map(|response| (response.index, response.value.0)) {
             Ok((index, AnswerKind::Query(value))) => {
-                self.executor.running.remove(&ticket);
-                self.finish(ticket.call.serial, value.map(|value| Response { index, value }));
+                self.executor.running.remove(&request_tag);
+                self.finish(request_tag.call.serial, value.map(|value| Response { index, value }));
             }
             Ok((_, AnswerKind::Command(index, Ok(reply)))) => {
-                self.respond(ticket, Verdict::Done(index), &reply);
+                self.respond(request_tag, AttemptResult::Done(index), &reply);
             }
-            Ok((_, AnswerKind::Command(_, Err(error)))) => self.respond(ticket, Verdict::Failed(error), &[]),
-            Err(error) => self.respond(ticket, retry(error), &[]),
+            Ok((_, AnswerKind::Command(_, Err(error)))) => self.respond(request_tag, AttemptResult::Failed(error), &[]),
+            Err(error) => self.respond(request_tag, retry(error), &[]),
         }
     }
 
-    pub(crate) fn on_changed(&mut self, ticket: Ticket, result: Result<(), RequestError>) {
+    pub(crate) fn on_changed(&mut self, request_tag: RequestTag, result: Result<(), RequestError>) {
         use ReconfigurationRefusal::{InProgress, LosesQuorum, NoCommitInTerm, NoEffect};
-        let is_transfer = self.executor.transfers.remove(&ticket);
-        let verdict = match result {
-            // This member has stepped down. The next leader tells whether it is the right one.
-            Ok(()) if is_transfer => Verdict::Retry(ServiceError::Unknown),
-            Ok(()) | Err(RequestError::Membership(NoEffect)) => Verdict::Done(Index::ZERO),
+        let is_transfer = self.executor.transfers.remove(&request_tag);
+        let outcome = match result {
+            // This member has stepped down. The retry goes to the next leader, which checks whether it is the target.
+            Ok(()) if is_transfer => AttemptResult::Retry(ServiceError::Unknown),
+            Ok(()) | Err(RequestError::Membership(NoEffect)) => AttemptResult::Done(Index::ZERO),
             Err(error @ RequestError::Membership(InProgress | NoCommitInTerm)) => retry(error),
-            Err(error @ RequestError::Membership(LosesQuorum { .. })) if self.may_await_quorum(ticket) => {
+            Err(error @ RequestError::Membership(LosesQuorum { .. })) if self.may_await_quorum(request_tag) => {
                 retry(error)
             }
             Err(error @ (RequestError::Membership(_) | RequestError::NoSuccessor)) => {
-                Verdict::Failed(ServiceError::Refused(error.to_string()))
+                AttemptResult::Failed(ServiceError::Refused(error.to_string()))
             }
-            // It has timed out, or a removal has cancelled it.
-            Err(RequestError::Unknown) if self.term_as_leader(ticket.group).is_some() => {
-                Verdict::Failed(ServiceError::Unknown)
+            // The change has timed out, or a removal has cancelled it.
+            Err(RequestError::Unknown) if self.term_as_leader(request_tag.group).is_some() => {
+                AttemptResult::Failed(ServiceError::Unknown)
             }
             Err(error) => retry(error),
         };
-        if !matches!(verdict, Verdict::Retry(_)) {
+        if !matches!(outcome, AttemptResult::Retry(_)) {
             self.executor.changes.truncate(CHANGES_KEPT - 1);
-            self.executor.changes.push_front((ticket, verdict.clone()));
+            self.executor.changes.push_front((request_tag, outcome.clone()));
         }
-        self.respond(ticket, verdict, &[]);
+        self.respond(request_tag, outcome, &[]);
     }
 
     /// A new leader has heard only from a majority, so a change waits one election timeout for the others.
-    fn may_await_quorum(&mut self, ticket: Ticket) -> bool {
+    fn may_await_quorum(&mut self, request_tag: RequestTag) -> bool {
         let waiting = &mut self.executor.lacking_quorum;
-        if let Some((_, since)) = waiting.iter().find(|(other, _)| *other == ticket) {
+        if let Some((_, since)) = waiting.iter().find(|(other, _)| *other == request_tag) {
             return self.clock.since(*since) < self.settings.host.timing.election;
         }
         waiting.truncate(CHANGES_KEPT - 1);
-        waiting.push_front((ticket, self.clock));
+        waiting.push_front((request_tag, self.clock));
         true
     }
 
-    fn respond(&mut self, ticket: Ticket, verdict: Verdict, body: &[u8]) {
-        self.executor.running.remove(&ticket);
-        if ticket.requester == self.settings.id {
-            self.on_verdict(ticket.call, verdict, body);
+    fn respond(&mut self, request_tag: RequestTag, outcome: AttemptResult, body: &[u8]) {
+        self.executor.running.remove(&request_tag);
+        if request_tag.requester == self.settings.id {
+            self.on_attempt_result(request_tag.call, outcome, body);
         } else {
-            self.codec.push(ticket.requester, &Message::Response(ticket.call, verdict), body);
+            self.codec.push(request_tag.requester, &Message::Response(request_tag.call, outcome), body);
         }
     }
 }

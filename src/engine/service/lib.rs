@@ -1,4 +1,4 @@
-//! A replicated service: any member takes any request, and each command is applied once. It must not depend on the graph database.
+//! A replicated service: any member accepts any request, and each command is applied once. It must not depend on the graph database.
 //!
 //! [`Service`] adds forwarding, retries, client sessions and members' addresses to a [`Host`](kotoba_host::Host), without I/O.
 //! With the feature `server`, `Server` runs it on tokio and tonic. `docs/engine/embedding.md` in the repository is the guide.

@@ -1,4 +1,4 @@
-//! An application's state machine behind the session table.
+//! Request deduplication: wraps an application's state machine with the client session table.
 
 use alloc::{format, sync::Arc, vec::Vec};
 
@@ -27,12 +27,12 @@ impl<M: StateMachine<Query: Clone, Reply: Serialize + DeserializeOwned>> Service
 
 /// A state machine with its client sessions, as the tasks of a [`Service`](crate::Service) carry it.
 ///
-/// The sessions survive a restart only in snapshots, so a machine with its own storage is checkpointed and restored like any other.
+/// Sessions are durable only in snapshots, so a state machine with its own storage is checkpointed and restored like any other.
 #[derive(Debug)]
 pub struct Deduplicated<M> {
     pub(crate) inner: M,
     table: SessionTable,
-    /// Until a snapshot is restored: the last command that `inner` had stored when it was opened.
+    /// The durable index of `inner` when it was opened, up to which replay skips commands. Zero once a snapshot is restored.
     stored: Index,
 }
 
@@ -84,7 +84,7 @@ impl<M: ServiceMachine> StateMachine for Deduplicated<M> {
         answers.remove(0)
     }
 
-    /// Admission does not depend on replies, so the result is the same however the log is cut into batches.
+    /// Deduplication does not depend on replies, so the result is the same however the log is split into batches.
     fn apply_batch(
         &mut self,
         entries: &[(Position, Bytes)],

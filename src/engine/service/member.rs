@@ -23,30 +23,30 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     Deduplicated, ServiceError, ServiceMachine, Settings,
     addresses::{self, AddressBook},
-    executor::{Executor, Ticket},
+    executor::{Executor, RequestTag},
     requests::{Request, Requests},
     wire::{self, Codec, Message, Operation},
 };
 
-/// Stands for the whole member in tasks and warnings.
+/// The group id of tasks and warnings that concern the whole member.
 const NO_GROUP: GroupId = GroupId(0);
 
-/// A change of a group's members or leader. One that is already in force succeeds.
+/// A membership change or leadership transfer. One that is already in effect succeeds.
 // Variants are part of the wire format: add new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Change {
     /// Adds the member at this address, which has started the group with [`Start::Join`]. It votes once it has caught up.
     AddVoter(ReplicaId, String),
-    /// Adds a member that takes requests and does not vote.
+    /// Adds a learner, which accepts requests but does not vote.
     AddLearner(ReplicaId, String),
     /// Removes a member. A request to add it that is still pending may add it again.
     Remove(ReplicaId),
-    /// Hands leadership to this voter, or to the best one.
+    /// Transfers leadership to this voter, or to the best one.
     TransferLeadership(Option<ReplicaId>),
 }
 
-/// Something that a [`Service`] asks of its runtime. `T` is the tag of a request.
+/// An action for the runtime of a [`Service`] to perform. `T` is the tag of a request.
 #[must_use]
 pub enum Output<M: ServiceMachine, T> {
     /// Send a packet to a member's [address](Service::address). It may be lost, duplicated or reordered.
@@ -60,21 +60,21 @@ pub enum Output<M: ServiceMachine, T> {
     Task(Task<Deduplicated<M>>),
     /// Run a task on any thread, and pass its result to [`Service::complete_apply`].
     Apply(ApplyTask<Deduplicated<M>>),
-    /// A command or a read has ended.
+    /// A command or a read has completed.
     Reply {
         /// The request's tag.
         tag: T,
         /// Its outcome.
         result: Result<Response<M::Reply>, ServiceError>,
     },
-    /// Any other request has ended.
+    /// Any other request has completed.
     Done {
         /// The request's tag.
         tag: T,
         /// Its outcome.
         result: Result<(), ServiceError>,
     },
-    /// Something worth logging.
+    /// An event to log.
     Event(Box<Event>),
 }
 
@@ -85,12 +85,12 @@ pub(crate) enum GroupRequest {
 
 /// One member of a replicated service, with any number of groups.
 ///
-/// Calls queue work and [`poll`](Self::poll) does it. Each request's tag comes back exactly once.
+/// Calls queue work and [`poll`](Self::poll) does it. Each request's tag is returned exactly once.
 pub struct Service<M: ServiceMachine, T> {
     pub(crate) settings: Settings,
-    pub(crate) host: Host<Deduplicated<M>, Ticket>,
+    pub(crate) host: Host<Deduplicated<M>, RequestTag>,
     origin: Origin,
-    /// Differs at each start, also of a recovered copy.
+    /// Identifies this run of the member. It differs after each restart, and in a copy made by disaster recovery.
     pub(crate) incarnation: u64,
     pub(crate) clock: Instant,
     pub(crate) requests: Requests<M::Query, T>,
@@ -102,13 +102,13 @@ pub struct Service<M: ServiceMachine, T> {
     /// The requests that add or remove each group.
     pub(crate) lifecycle: BTreeMap<GroupId, (GroupRequest, T)>,
     pub(crate) outputs: VecDeque<Output<M, T>>,
-    /// The host has ended its round of polls, so the caller is owed a turn.
+    /// The host has finished its round of polls, so control must return to the caller.
     is_round_over: bool,
     pub(crate) is_shut_down: bool,
 }
 
 impl<M: ServiceMachine, T> Service<M, T> {
-    /// Opens a member's disks, and waits for them. No group runs until [`add_group`](Self::add_group).
+    /// Opens a member's disks, blocking on disk I/O. No group runs until [`add_group`](Self::add_group).
     ///
     /// # Errors
     /// If a setting is invalid, or the disks fail or belong to another member or cluster.
@@ -149,13 +149,13 @@ impl<M: ServiceMachine, T> Service<M, T> {
 
     /// Starts this member's replica of a new or stored group. Ends with [`Output::Done`].
     pub fn add_group(&mut self, group: GroupId, start: Start, machine: M, tag: T) {
-        // A machine that has stored commands must not get a new log.
+        // A state machine that has stored commands must not get a new log.
         let start = if machine.durable_index() > Some(Index::ZERO) { Start::Resume } else { start };
         let config = GroupConfig::new(group, self.settings.id, start, Deduplicated::new(machine));
         self.change_group(group, (GroupRequest::Add, tag), |host| host.add_group(config));
     }
 
-    /// Deletes this member's replica of a group for good; see [`Host::remove_group`]. Ends with [`Output::Done`].
+    /// Permanently deletes this member's replica of a group; see [`Host::remove_group`]. Ends with [`Output::Done`].
     pub fn remove_group(&mut self, group: GroupId, tag: T) {
         let own = self.settings.id;
         self.change_group(group, (GroupRequest::Remove, tag), |host| host.remove_group(group, own));
@@ -165,7 +165,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         &mut self,
         group: GroupId,
         (request, tag): (GroupRequest, T),
-        begin: impl FnOnce(&mut Host<Deduplicated<M>, Ticket>) -> Result<(), StartError>,
+        begin: impl FnOnce(&mut Host<Deduplicated<M>, RequestTag>) -> Result<(), StartError>,
     ) {
         let error = if self.is_shut_down {
             ServiceError::NotHere
@@ -181,13 +181,13 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.outputs.push_back(Output::Done { tag, result: Err(error) });
     }
 
-    /// Applies a command at most once, through any number of leaders. Ends with [`Output::Reply`].
+    /// Applies a command at most once, across any number of leader changes. Ends with [`Output::Reply`].
     pub fn propose(&mut self, group: GroupId, command: impl AsRef<[u8]>, tag: T) {
         self.submit_command(group, None, command.as_ref(), tag);
     }
 
-    /// The same in a client's session: within the session timeout, a repeated call at any member gets the first reply. Count
-    /// `sequence` up by one. Commands that are in flight together may be applied in any order.
+    /// Proposes in a client session: within the session timeout, a retry at any member gets the first reply. Increment `sequence` by
+    /// one for each command. Concurrent commands may be applied in any order.
     pub fn propose_once(
         &mut self,
         group: GroupId,
@@ -199,7 +199,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.submit_command(group, Some((client, sequence)), command.as_ref(), tag);
     }
 
-    /// Begins a linearizable read of the local replica. Ends with [`Output::Reply`].
+    /// Starts a linearizable read of the local replica. Ends with [`Output::Reply`].
     pub fn read(&mut self, group: GroupId, query: M::Query, tag: T) {
         self.submit(group, Request::Read(query), tag);
     }
@@ -215,10 +215,10 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.is_round_over = false;
     }
 
-    /// Takes a packet, and returns its sender.
+    /// Handles a packet, and returns its sender.
     ///
     /// # Errors
-    /// If it is malformed or misdirected; it is dropped.
+    /// If the packet is malformed or misdirected. It is dropped.
     pub fn receive(&mut self, packet: impl Into<Bytes>) -> Result<ReplicaId, PacketError> {
         let mut packet = packet.into();
         let kind = *packet.last().ok_or(MessageError::Malformed)?;
@@ -237,7 +237,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.host.disconnected(PeerId(id.0));
     }
 
-    /// Takes the result of an [`Output::Task`].
+    /// Handles the result of an [`Output::Task`].
     pub fn complete(&mut self, completion: Completion<Deduplicated<M>>) {
         match &*completion.outcome {
             Outcome::Snapshot(_, SnapshotOutcome::FileReplaced(result))
@@ -251,12 +251,12 @@ impl<M: ServiceMachine, T> Service<M, T> {
         }
     }
 
-    /// Takes the result of an [`Output::Apply`].
+    /// Handles the result of an [`Output::Apply`].
     pub fn complete_apply(&mut self, completion: ApplyCompletion<Deduplicated<M>>) {
         self.host.complete_apply(completion);
     }
 
-    /// Stops all replicas. The next polls end all pending requests.
+    /// Stops all replicas. The next polls fail all pending requests.
     pub fn shut_down(&mut self) {
         self.host.shut_down();
         (self.is_shut_down, self.is_round_over, self.requests.due) = (true, false, Some(self.clock));
@@ -282,7 +282,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         output
     }
 
-    /// How long the next poll may wait, after one has returned `None`.
+    /// How long to wait at most before polling again, after a poll has returned `None`.
     #[must_use]
     pub fn timeout(&self, now: impl Into<Now>) -> Duration {
         if !self.inbox.is_empty() || !self.requests.new.is_empty() {
@@ -314,7 +314,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         self.host.metrics(group)
     }
 
-    /// A group's local state, which may be stale; `None` while a task has it.
+    /// A group's local state machine, which may be stale; `None` while a task owns it.
     #[must_use]
     pub fn machine(&self, group: GroupId) -> Option<&M> {
         self.host.machine(group).map(|machine| &machine.inner)
@@ -324,15 +324,15 @@ impl<M: ServiceMachine, T> Service<M, T> {
         while let Some((from, message, body)) = self.inbox.pop_front() {
             match message {
                 Message::Request(call, group, term, operation) => {
-                    self.execute(Ticket { requester: from, call, group }, term, operation, &body);
+                    self.execute(RequestTag { requester: from, call, group }, term, operation, &body);
                 }
-                Message::Response(call, verdict) => self.on_verdict(call, verdict, &body),
+                Message::Response(call, outcome) => self.on_attempt_result(call, outcome, &body),
                 Message::Addresses(entries) => self.addresses.merge(from, entries),
             }
         }
     }
 
-    fn on_action(&mut self, action: Action<Deduplicated<M>, Ticket, PeerId>) {
+    fn on_action(&mut self, action: Action<Deduplicated<M>, RequestTag, PeerId>) {
         let output = match action {
             Action::Reply { tag, result } => return self.on_answer(tag, result),
             Action::Reconfigured { tag, result } => return self.on_changed(tag, result),
@@ -362,7 +362,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 return;
             }
             Event::GroupAdded(group) => {
-                // Without a checkpoint, a restart could not compute the replies of what the machine has stored.
+                // Without a checkpoint, a restart could not recompute the replies to the commands that the state machine has stored.
                 if self.machine(*group).is_some_and(|machine| machine.durable_index() == Some(Index::ZERO)) {
                     self.host.compact(*group);
                 }
@@ -403,7 +403,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         }
     }
 
-    /// Tells the members of all groups here each other's addresses.
+    /// Sends the known addresses of all local groups' members to each of those members.
     fn gossip(&mut self) {
         self.gossip_due = self.clock + self.settings.host.timing.election;
         self.addresses.retry_write();
@@ -412,7 +412,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
             members.extend(replica.configuration().members());
             match replica.role().leader {
                 Some(leader) => members.extend([leader]),
-                // Its configuration may be outdated.
+                // Without a leader, the replica's configuration may be stale.
                 None => members.extend(self.settings.addresses.keys()),
             }
         }

@@ -1,4 +1,4 @@
-//! The requester's side: each request goes to the leader again and again, until it has a result or its time is up.
+//! The requester's side: forwards each request to the leader, and retries with backoff until it has a result or times out.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -11,17 +11,17 @@ use kotoba_host::{GroupId, ReadMode, ReplicaId, Response};
 
 use crate::{
     Change, Output, Service, ServiceError, ServiceMachine,
-    executor::Ticket,
+    executor::RequestTag,
     member::GroupRequest,
     serialized::{append, decode},
     sessions::{MEMBER, NAMED, RequestId},
-    wire::{CallId, Message, Operation, Verdict},
+    wire::{CallId, Message, Operation, AttemptResult},
 };
 
 const CLIENT_BYTES_MAX: usize = 256;
 /// The longest encoding of a `Stamp`.
 const STAMP_BYTES_MAX: u64 = 31;
-/// The wait for a reply begins at half an election timeout, and doubles this often.
+/// The retry timeout starts at half an election timeout, and doubles this many times.
 const BACKOFF_STEPS: u32 = 2;
 /// The pause after a refusal grows by a heartbeat with each attempt.
 const PAUSE_HEARTBEATS_MAX: u32 = 4;
@@ -50,7 +50,7 @@ struct Pending<Q, T> {
     target: Option<(ReplicaId, Term)>,
     retry_at: Instant,
     resends: u32,
-    /// Its outcome if it ends now. Once it is `Unknown`, it stays so.
+    /// The error to report if the request fails now. Once it is `Unknown`, it never changes.
     error: ServiceError,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Requests<Q, T> {
     bytes: usize,
     last_serial: u64,
     pub(crate) new: VecDeque<u64>,
-    /// When the pending ones are looked at next.
+    /// When the pending requests are scanned next.
     pub(crate) due: Option<Instant>,
 }
 
@@ -139,7 +139,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         requests.new.push_back(serial);
     }
 
-    /// Sends, retries and ends the requests that are due.
+    /// Sends, retries and times out the requests that are due.
     pub(crate) fn advance_requests(&mut self) {
         if self.requests.due.take_if(|due| *due <= self.clock).is_some() {
             self.requests.new = self.requests.pending.keys().copied().collect();
@@ -156,7 +156,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         let (own, config, now) = (self.settings.id, &self.settings.host, self.clock);
         let Some(pending) = self.requests.pending.get_mut(&serial) else { return };
         let (group, call) = (pending.group, CallId { incarnation: self.incarnation, serial });
-        let ticket = Ticket { requester: own, call, group };
+        let request_tag = RequestTag { requester: own, call, group };
         let timeout = match pending.request {
             Request::Write(Operation::Change(Change::AddVoter(..), _), _) => config.catch_up_timeout,
             Request::Read(_) | Request::Write(..) => config.request_timeout,
@@ -169,7 +169,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
         let is_starting = matches!(self.lifecycle.get(&group), Some((GroupRequest::Add, _)));
         if role.is_none() && !is_starting || *pending.deadline.get_or_insert(now + timeout) <= now {
             let error = match (&pending.request, &pending.error) {
-                (Request::Write(..), _) if self.executor.is_running(ticket) => ServiceError::Unknown,
+                (Request::Write(..), _) if self.executor.is_running(request_tag) => ServiceError::Unknown,
                 (_, error) if role.is_some() || *error == ServiceError::Unknown => error.clone(),
                 _ => ServiceError::NotHere,
             };
@@ -186,8 +186,8 @@ impl<M: ServiceMachine, T> Service<M, T> {
         pending.retry_at = now + config.timing.election / 2 * (1 << pending.resends.min(BACKOFF_STEPS));
         pending.resends += 1;
         match &mut pending.request {
-            Request::Read(query) if self.executor.begin_read(ticket) => {
-                self.host.read(group, query.clone(), ReadMode::Lease, ticket);
+            Request::Read(query) if self.executor.begin_read(request_tag) => {
+                self.host.read(group, query.clone(), ReadMode::Lease, request_tag);
             }
             Request::Read(_) => {}
             Request::Write(operation, body) => {
@@ -196,7 +196,7 @@ impl<M: ServiceMachine, T> Service<M, T> {
                 }
                 let (operation, body) = (operation.clone(), body.clone());
                 if leader == own {
-                    return self.execute(ticket, term, operation, &body);
+                    return self.execute(request_tag, term, operation, &body);
                 }
                 // Even after a refusal, a duplicate of the packet may take effect.
                 if !mutant!(ForwardTimeoutReportedRefused) {
@@ -207,11 +207,11 @@ impl<M: ServiceMachine, T> Service<M, T> {
         }
     }
 
-    pub(crate) fn on_verdict(&mut self, call: CallId, verdict: Verdict, body: &[u8]) {
+    pub(crate) fn on_attempt_result(&mut self, call: CallId, outcome: AttemptResult, body: &[u8]) {
         let is_own = call.incarnation == self.incarnation || mutant!(StaleIncarnationReplyAccepted);
         let Some(pending) = self.requests.pending.get_mut(&call.serial).filter(|_| is_own) else { return };
-        match verdict {
-            Verdict::Done(_) if matches!(pending.request, Request::Write(Operation::Change(..), _)) => {
+        match outcome {
+            AttemptResult::Done(_) if matches!(pending.request, Request::Write(Operation::Change(..), _)) => {
                 let done = self
                     .requests
                     .pending
@@ -219,12 +219,12 @@ impl<M: ServiceMachine, T> Service<M, T> {
                     .map(|it| Output::Done { tag: it.tag, result: Ok(()) });
                 self.outputs.extend(done);
             }
-            Verdict::Done(index) => self.finish(
+            AttemptResult::Done(index) => self.finish(
                 call.serial,
                 decode(body).map(|value| Response { index, value }).map_err(ServiceError::BadReply),
             ),
-            Verdict::Failed(error) => self.fail(call.serial, error),
-            Verdict::Retry(error) => {
+            AttemptResult::Failed(error) => self.fail(call.serial, error),
+            AttemptResult::Retry(error) => {
                 pending.retry_at = self.clock
                     + self.settings.host.timing.heartbeat
                         * pending.resends.saturating_sub(1).min(PAUSE_HEARTBEATS_MAX);

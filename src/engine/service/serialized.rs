@@ -40,7 +40,7 @@ pub(crate) fn decode<S: DeserializeOwned>(bytes: &[u8]) -> Result<S, String> {
     Err(format!("postcard cannot decode it as {}: {reason}", core::any::type_name::<S>()))
 }
 
-/// Appends one of this crate's own types.
+/// Appends the encoding of one of this crate's own types, which cannot fail.
 pub(crate) fn append(out: &mut Vec<u8>, value: &impl Serialize) {
     *out = postcard::to_extend(value, core::mem::take(out)).expect("postcard encodes plain data");
 }

@@ -1,9 +1,9 @@
-//! The replicated table of client sessions.
+//! The replicated table of client sessions, which deduplicates retries (Raft thesis, section 6.3).
 //!
 //! Expiry must be the same on all replicas, so each entry carries its leader's settings and a reading of its monotonic clock.
 //! The table's time is the sum of the differences within each term, and never runs ahead of real time.
 //!
-//! An expired session loses its replies and keeps its watermark. It is forgotten only when the table is full.
+//! An expired session loses its replies and keeps its watermark. It is evicted only when the table is full.
 
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
@@ -18,28 +18,28 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{Serialized, ServiceError, deserialize};
 
-/// More than an entry can open, and few enough to cause no pause.
+/// Sessions expired per entry: more than an entry can create, and few enough to cause no pause.
 const EXPIRIES_PER_ENTRY: usize = 2;
 /// The first byte of a client key: a name follows, or a member's id and incarnation.
 pub(crate) const NAMED: u8 = 0;
 pub(crate) const MEMBER: u8 = 1;
 
-/// What a leader puts before a request.
+/// The header that a leader prepends to a request.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Stamp {
     V1 { clock_ms: u64, timeout_ms: u64, sessions_max: u64 },
 }
 
-/// What a requester puts before a command.
+/// The header that a requester prepends to a command.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct RequestId<'a> {
     pub(crate) client: &'a [u8],
     pub(crate) sequence: u64,
-    /// The client will not retry lower ones.
+    /// The client will not retry lower sequence numbers.
     pub(crate) acked_below: u64,
 }
 
-/// The first execution of a request.
+/// The cached result of a request's first execution.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     fingerprint: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Outcome {
 struct Session {
     window: RequestWindow<Outcome>,
     used: Index,
-    /// `None` once it has expired.
+    /// The time of the last use; `None` once the session has expired.
     used_ms: Option<u64>,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct SessionTable {
     clock: LogClock,
     /// Shared with snapshots that are being written.
     sessions: BTreeMap<Bytes, Arc<Session>>,
-    /// The keys by last use.
+    /// Client keys by the log index of their last use.
     active: BTreeMap<Index, Bytes>,
     expired: BTreeMap<Index, Bytes>,
 }
@@ -105,7 +105,7 @@ impl SessionTable {
         Ok(None)
     }
 
-    /// A later entry of the same batch may have dropped the request.
+    /// Stores a request's reply, unless a later entry of the same batch has evicted the request.
     pub(crate) fn set_reply(
         &mut self,
         id: RequestId<'_>,

@@ -5,16 +5,16 @@ use core::time::Duration;
 
 use kotoba_host::{ApplyMode, Config, ReplicaId, Start, StartError};
 
-/// The low bits of a service's cluster id. Its entries and snapshots differ from a plain host's, so each must refuse the other's data.
+/// The low bits of a service's cluster id. Its entries and snapshots differ from a plain host's, so each must reject the other's data.
 const CLUSTER_MARK: u16 = 0x5e4c;
 
 /// The settings of one member. Begin with [`Settings::new`], then change fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// This member, in all its groups. Never reuse the id of one whose data is lost.
+    /// This member's replica id in all its groups. Never reuse the id of a member whose data is lost.
     pub id: ReplicaId,
-    /// This member's address and those of the first members. Later and changed ones are learned and stored.
+    /// The addresses of this member and of the initial members. New and changed addresses are learned and stored.
     pub addresses: BTreeMap<ReplicaId, String>,
     /// Timing, limits and storage. By default commands are applied in the background, and alarms are raised after 3 s.
     pub host: Config,
@@ -22,11 +22,11 @@ pub struct Settings {
     pub session_timeout: Duration,
     /// A sequence number expires when its client uses one that is higher by this much. Default: 16.
     pub session_window: u64,
-    /// Clients that a group remembers, expired ones included. Default: 65,536.
+    /// The most client sessions that a group keeps, expired ones included. Default: 65,536.
     pub sessions_max: u64,
-    /// Pending requests of this member. Default: 65,536.
+    /// The most pending requests of this member. Default: 65,536.
     pub requests_max: usize,
-    /// While its pending commands have more bytes, it takes no more. Default: 64 MiB.
+    /// New commands are rejected while this member's pending commands have more bytes than this. Default: 64 MiB.
     pub request_bytes_max: usize,
 }
 
@@ -54,7 +54,7 @@ impl Settings {
         }
     }
 
-    /// The start of a new group whose voters are all in [`addresses`](Self::addresses).
+    /// Bootstraps a new group with all members in [`addresses`](Self::addresses) as its voters.
     #[must_use]
     pub fn bootstrap(&self) -> Start {
         Start::Bootstrap(self.addresses.keys().copied().collect())

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Change, ServiceError, addresses::Address, serialized::append};
 
-/// The last byte of a packet: the host's packet precedes it, or this layer's.
+/// The last byte of a packet, which tells whether it belongs to the host or to this layer.
 pub(crate) const HOST: u8 = 0;
 pub(crate) const SERVICE: u8 = 1;
-/// No further message joins a packet of this length.
+/// A packet is closed once it reaches this size.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// A request among all that a member ever makes.
+/// Identifies a request uniquely across all incarnations of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct CallId {
     pub(crate) incarnation: u64,
@@ -30,13 +30,13 @@ pub(crate) struct CallId {
 pub(crate) enum Operation {
     /// The body is a `RequestId` and a command.
     Propose,
-    /// With the leader that was asked first.
+    /// A change, with the leader that first received it.
     Change(Change, Option<ReplicaId>),
 }
 
 /// The result of one attempt.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Verdict {
+pub(crate) enum AttemptResult {
     /// The body is a command's reply.
     Done(Index),
     Retry(ServiceError),
@@ -46,13 +46,13 @@ pub(crate) enum Verdict {
 /// Each message has a body, which may be empty.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// For the leader of this term.
+    /// A request for the leader of this term.
     Request(CallId, GroupId, Term, Operation),
-    Response(CallId, Verdict),
+    Response(CallId, AttemptResult),
     Addresses(Vec<(ReplicaId, Address)>),
 }
 
-/// Gathers the messages to each member into packets, and decodes theirs.
+/// Batches the messages to each member into packets, and decodes incoming packets.
 #[derive(Debug)]
 pub(crate) struct Codec {
     cluster: ClusterId,
@@ -85,10 +85,10 @@ impl Codec {
         Some((to, packet))
     }
 
-    /// The sender and the messages of a packet without its last byte.
+    /// Decodes a packet, without its last byte, into its sender and messages.
     pub(crate) fn decode(&self, packet: &Bytes) -> Result<(ReplicaId, Vec<(Message, Bytes)>), PacketError> {
         let malformed = |_| MessageError::Malformed;
-        let contents = checked(packet).ok_or(MessageError::Malformed)?;
+        let contents = verify_checksum(packet).ok_or(MessageError::Malformed)?;
         let ((cluster, from, to), mut rest) = postcard::take_from_bytes(contents).map_err(malformed)?;
         if ClusterId(cluster) != self.cluster {
             return Err(PacketError::OtherCluster(PeerId(from)));
@@ -97,16 +97,16 @@ impl Codec {
         }
         let mut messages = Vec::new();
         while !rest.is_empty() {
-            let ((message, body), behind) = postcard::take_from_bytes(rest).map_err(malformed)?;
+            let ((message, body), tail) = postcard::take_from_bytes(rest).map_err(malformed)?;
             messages.push((message, packet.slice_ref(body)));
-            rest = behind;
+            rest = tail;
         }
         Ok((ReplicaId(from), messages))
     }
 }
 
-/// The bytes before a matching CRC-32.
-pub(crate) fn checked(bytes: &[u8]) -> Option<&[u8]> {
+/// Verifies a trailing CRC-32, and returns the bytes before it.
+pub(crate) fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
     let (contents, checksum) = bytes.split_last_chunk()?;
     (crc32fast::hash(contents).to_le_bytes() == *checksum).then_some(contents)
 }

@@ -65,13 +65,13 @@ fn a_state_of_version_1_is_read() {
         address: "h:1".into(),
         incarnation: Incarnation([9; 16]),
     });
-    // What is on its way was not written then.
+    // Version 1 did not store pending changes.
     state.map.groups.iter_mut().for_each(|group| group.changing.clear());
     assert_eq!(old, state);
 }
 
 #[test]
-fn a_state_survives_its_bytes() {
+fn a_state_round_trips() {
     let mut state = cluster();
     assert_eq!(MetaState::decode(&state.encode()), Ok(state.clone()));
     assert_eq!(state.encode()[0], STATE_VERSION, "without zones it is what programs before them read");
@@ -81,7 +81,7 @@ fn a_state_survives_its_bytes() {
 }
 
 #[test]
-fn bytes_that_stand_for_nothing_are_refused() {
+fn malformed_bytes_are_rejected() {
     let bytes = cluster().encode();
     assert_eq!(MetaState::decode(&[]), Err(DecodeError::Version(None)));
     assert_eq!(MetaCommand::decode(&[]), Err(DecodeError::Version(None)));
@@ -91,7 +91,7 @@ fn bytes_that_stand_for_nothing_are_refused() {
 }
 
 #[test]
-fn a_state_that_breaks_a_promise_is_not_decoded() {
+fn a_state_that_violates_an_invariant_is_rejected() {
     type Break = fn(&mut MetaState);
     let broken: [(&str, Break); 19] = [
         ("no room for another peer number", |s| s.next_peer = u64::MAX),
@@ -138,12 +138,12 @@ fn a_command_about_more_members_than_a_group_may_have_is_refused() {
 
 proptest! {
     #[test]
-    fn commands_survive_their_bytes(command in commands()) {
+    fn commands_round_trip(command in commands()) {
         prop_assert_eq!(MetaCommand::decode(&command.encode()), Ok(command));
     }
 
     #[test]
-    fn hostile_bytes_give_an_error_or_a_state_that_keeps_its_promises(
+    fn arbitrary_bytes_give_an_error_or_a_valid_state(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {

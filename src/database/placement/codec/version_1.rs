@@ -1,5 +1,4 @@
-//! The meta group's state as it was written before nodes could come and go: all members voted, and every
-//! replica of a group did.
+//! Version 1 of the meta group's state, from before nodes could join and leave: all members and all replicas were voters.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 

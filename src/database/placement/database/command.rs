@@ -14,7 +14,7 @@ use super::{
 };
 use kotoba_consensus::raft::PeerId;
 
-/// New commands are added at the end: the place in this list is their number in the log. A copy is named by its target.
+/// A change of the directory. Add new variants at the end: the variant index is stored in the log. A copy is identified by its target.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DatabaseCommand {
     /// The control group gets the voters of the first partition.
@@ -23,25 +23,25 @@ pub enum DatabaseCommand {
         layout: NewLayout,
         options: DatabaseOptions,
     },
-    /// Cancels the database's copy. One that was never online is purged.
+    /// Drops a database and cancels its copy. A database that was never online is purged.
     Drop {
         id: DatabaseId,
         kept_until: u64,
     },
     Undrop(DatabaseId),
-    /// Every partition has committed the epoch.
+    /// Reports that every partition has committed the epoch.
     Finish(DatabaseId, SealEpoch),
     /// Deletes a dropped database. An admin may also purge one that cannot be sealed.
     Purge(DatabaseId, SealEpoch),
     Repartition(DatabaseId, NewLayout),
     Checkpoint(LayoutId, Checkpoint),
-    /// Begins a copy again, with another target.
+    /// Restarts a copy with a new target.
     Restart(LayoutId, NewLayout),
-    /// Ends a copy, and keeps the reason.
+    /// Cancels a copy, and records the reason.
     Cancel(LayoutId, String),
     /// Moves a database from this epoch to a sealed one, for the end of its repartitioning.
     Pause(LayoutId, SealEpoch),
-    /// Gives up the switch at this epoch.
+    /// Aborts the switch at this epoch.
     Resume(DatabaseId, SealEpoch),
     /// Makes a complete copy the database's layout. The old one is kept until a Unix time.
     Switch {
@@ -73,9 +73,9 @@ pub enum DatabaseCommand {
         epoch: SealEpoch,
         kept_until: u64,
     },
-    /// Deletes a successor, and keeps the reason with its target.
+    /// Deletes a successor, and records the reason in its target.
     Abandon(DatabaseId, String),
-    /// Makes a restored database a branch of the one that it was a branch of when both were saved.
+    /// Makes a restored database a branch of the database that was its parent when both were backed up.
     Adopt {
         id: DatabaseId,
         parent: DatabaseId,
@@ -83,7 +83,7 @@ pub enum DatabaseCommand {
 }
 
 impl DatabaseCommand {
-    /// The lowest feature level whose programs know it.
+    /// The lowest feature level that supports the command.
     pub const fn level(&self) -> FeatureLevel {
         match self {
             Self::Expire(..)
@@ -97,16 +97,16 @@ impl DatabaseCommand {
     }
 }
 
-/// A layout to be founded.
+/// A layout to create.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewLayout {
     /// The nodes of each partition.
     pub voters: Vec<Vec<PeerId>>,
-    /// What fills it, and the highest log index there. `None`: it begins empty.
+    /// The source of its data, and the highest log index in that source. `None`: the layout starts empty.
     pub source: Option<(CopySource, u64)>,
 }
 
-/// A command that takes effect only at the version that its writer has read, so at most once.
+/// A compare-and-set: the command takes effect only at the version that its writer has read, and so at most once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DirectoryChange {
     pub read: u64,
@@ -124,7 +124,7 @@ pub enum DatabaseRefusal {
     Misplaced,
     /// The database is not in the state that the command applies to.
     Outdated,
-    /// It is not online, or is being repartitioned.
+    /// The database is not online, or is being repartitioned.
     Busy,
 }
 

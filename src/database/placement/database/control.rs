@@ -19,13 +19,13 @@ pub struct ControlState {
 impl ControlState {
     pub const EMPTY: Self = Self { reserved: 0, registers: Registers::EMPTY, anchors: TimeAnchors::EMPTY };
 
-    /// Returns false for a command that only the meta group takes.
+    /// Returns false for a command that only the meta group accepts.
     pub fn apply(&mut self, command: LevelCommand) -> bool {
         match command {
             LevelCommand::Reserve { up_to } => self.reserved = self.reserved.max(up_to),
             LevelCommand::Set(change) => self.registers.apply(change),
             LevelCommand::Anchor(anchor) => self.anchors.push(anchor),
-            // Only the first one counts: afterwards the oracle may have issued timestamps.
+            // Only the first `Inherit` takes effect: afterwards the oracle may have issued timestamps.
             LevelCommand::Inherit(state) if self.reserved == 0 && state.anchors.is_valid() => *self = *state,
             LevelCommand::Inherit(_) => {}
             _ => return false,
@@ -40,7 +40,7 @@ impl ControlState {
 
     /// # Errors
     ///
-    /// If the bytes are no valid state.
+    /// If the bytes are not a valid state.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let state: Self = codec::decode(VERSION, bytes)?;
         state

@@ -13,7 +13,7 @@ use kotoba_consensus::raft::{GroupId, Index, ReplicaId};
 pub const DEFAULT_NAME: &str = "neo4j";
 /// The name under which drivers send administration commands.
 pub const SYSTEM_NAME: &str = "system";
-/// A copy's logs begin this far above those of its source, which go on growing. Versions keep their log indexes.
+/// A copy's logs start this far above those of its source, which keep growing. Versions keep their log indexes.
 pub const INDEX_GAP: u64 = 1 << 32;
 /// A commit's serial number has 47 bits for the log index.
 pub(super) const FIRST_INDEX_MAX: u64 = 1 << 46;
@@ -24,7 +24,7 @@ pub struct Directory {
     /// The writers of the latest changes, newest first.
     pub(super) writers: Vec<u64>,
     pub(super) last_id: LayoutId,
-    /// Its name is empty here.
+    /// The default database, whose `name` is empty here.
     pub(super) default: Database,
     pub(super) databases: BTreeMap<DatabaseId, Database>,
     /// The databases that are not dropped.
@@ -37,11 +37,11 @@ pub struct Directory {
 pub struct Database {
     pub name: String,
     pub(super) control_founders: Vec<ReplicaId>,
-    /// The one that clients use.
+    /// The layout that clients use.
     pub layout: LayoutId,
     pub status: DatabaseStatus,
     pub epoch: SealEpoch,
-    /// After a drop: the Unix time in seconds until which the data is kept at least. It is only shown, and 0 destroys the data.
+    /// After a drop: the Unix time in seconds until which the data is kept at least. It is only displayed, but 0 purges the data.
     pub kept_until: Option<u64>,
     pub copy: Option<CopyJob>,
     /// Why its last copy was cancelled.
@@ -50,13 +50,13 @@ pub struct Database {
     pub retired: Vec<(LayoutId, u64)>,
     /// The nearest existing database that it is a branch of.
     pub parent: Option<DatabaseId>,
-    /// What its control group has yet to take over from its source.
+    /// The state that its control group has yet to inherit from the source.
     pub inheritance: Option<Box<ControlState>>,
     /// The timestamps up to this one were issued by its source.
     pub inherited_until: u64,
     pub options: DatabaseOptions,
     pub is_over_quota: bool,
-    /// Stored behind the directory, so that one of feature level 10 keeps its bytes.
+    /// Encoded apart from the directory, so that the encoding of feature level 10 is unchanged.
     #[serde(skip)]
     pub lineage: Lineage,
 }
@@ -64,7 +64,7 @@ pub struct Database {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DatabaseOptions {
     pub quota_bytes: Option<u64>,
-    /// The read replicas of each partition. `None`: one on each node that only learns.
+    /// The number of read replicas of each partition. `None`: one on each learner node.
     pub secondaries: Option<u32>,
 }
 
@@ -83,9 +83,9 @@ pub enum DatabaseStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Layout {
     pub database: DatabaseId,
-    /// The first voters of each partition.
+    /// The initial voters of each partition.
     pub(super) founders: Vec<Vec<ReplicaId>>,
-    /// Where the logs begin, if a copy fills it.
+    /// The first log index, if a copy fills the layout.
     pub(super) first_index: Option<u64>,
 }
 
@@ -98,19 +98,19 @@ pub struct CopyJob {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CopySource {
-    /// The database's own layout, with all that is written meanwhile.
+    /// The database's own layout, including concurrent writes.
     Own(LayoutId),
-    /// The snapshot of another database at a timestamp. Unless a user chose that, a restart takes a later one.
+    /// The snapshot of another database at a timestamp. Unless a user chose the timestamp, a restart takes a later one.
     Branch { layout: LayoutId, below: u64, is_past: bool },
     /// A backup, which a client sends.
     Backup { fingerprint: u64 },
 }
 
-/// How much of a source the target has.
+/// The progress of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Checkpoint {
     pub partition: u32,
-    /// The last key there.
+    /// The last key copied from that partition.
     pub after: Vec<u8>,
     pub versions: u64,
 }
@@ -131,12 +131,12 @@ impl Layout {
 }
 
 impl Database {
-    /// Whether it is a copy that has never been usable.
+    /// Whether the database is a copy that has never been usable.
     pub const fn is_incomplete(&self) -> bool {
         matches!(self.status, DatabaseStatus::Loading | DatabaseStatus::Failed) || self.inheritance.is_some()
     }
 
-    /// Whether clients may use it.
+    /// Whether clients may use the database.
     pub const fn is_open(&self) -> bool {
         self.kept_until.is_none() && !self.is_incomplete() && self.lineage.replacement.is_none()
     }
@@ -161,7 +161,7 @@ impl Directory {
         [(DatabaseId::DEFAULT, &self.default)].into_iter().chain(self.iter())
     }
 
-    /// All layouts but that of the genesis.
+    /// All layouts except the genesis layout.
     pub fn layouts(&self) -> impl Iterator<Item = (LayoutId, &Layout)> {
         self.layouts.range(LayoutId(1)..).map(|(id, layout)| (*id, layout))
     }
@@ -198,7 +198,7 @@ impl Directory {
         layout <= self.last_id && layout != self.default.layout && !self.layouts.contains_key(&layout)
     }
 
-    /// Whether a group is gone for ever.
+    /// Whether a group is permanently deleted.
     pub fn has_ended(&self, group: GroupId) -> bool {
         let layout = LayoutId::of(group);
         if group.is_control() { self.is_purged(DatabaseId(layout.0)) } else { self.is_deleted(layout) }
@@ -209,14 +209,14 @@ impl Directory {
         self.get(self.owner(target))?.copy.as_ref().filter(|copy| copy.target == target)
     }
 
-    /// No copy into a lower layout will read this one any more.
+    /// The lowest target layout of any current or future copy from `source`.
     pub fn oldest_copy_from(&self, source: LayoutId) -> LayoutId {
         let copies = self.all().filter_map(|(_, database)| database.copy.as_ref());
         let targets = copies.filter(|copy| copy.source.layout() == Some(source)).map(|copy| copy.target);
         targets.min().unwrap_or(LayoutId(self.last_id.0 + 1))
     }
 
-    /// A group's first voters, if the replica is one of them. Any other replica begins empty.
+    /// A group's initial voters, if the replica is one of them. Any other replica starts empty.
     pub fn founders(&self, group: GroupId, replica: ReplicaId) -> Option<&[ReplicaId]> {
         let layout = LayoutId::of(group);
         let founders = match group.local().0.checked_sub(1) {
@@ -226,7 +226,7 @@ impl Directory {
         founders.contains(&replica).then_some(founders)
     }
 
-    /// Where the log begins of a partition that a copy fills.
+    /// The first log index of a partition that a copy fills.
     pub fn first_index(&self, group: GroupId) -> Option<Index> {
         self.layouts.get(&LayoutId::of(group)).filter(|_| !group.is_control())?.first_index.map(Index)
     }
@@ -237,7 +237,7 @@ impl Directory {
         self.get(DatabaseId(home.0)).map_or(home, |database| database.layout).group(GroupId(1))
     }
 
-    /// Whether a change was made. `None`: it still can be, or that is too long ago.
+    /// Whether a change was applied. `None`: it still can be, or it is too old to tell.
     pub fn has(&self, change: &DirectoryChange) -> Option<bool> {
         let later = usize::try_from(self.version.checked_sub(change.read)?.checked_sub(1)?).ok()?;
         self.writers.get(later).map(|writer| *writer == change.writer)

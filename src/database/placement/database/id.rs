@@ -56,7 +56,7 @@ impl LayoutId {
         self.0 == 0
     }
 
-    /// The global id of a partition's local one. An id that is out of range names no group, so never another database's.
+    /// The global id for a partition's local id. An out-of-range id maps to no group, and so never to another database's.
     pub const fn group(self, local: GroupId) -> GroupId {
         match self.0 {
             0 if local.0 < MARK => local,
@@ -83,7 +83,7 @@ pub trait GroupIdExt: Copy {
     #[must_use]
     fn local(self) -> GroupId;
 
-    /// Whether this is the meta group or another control group, and so no partition.
+    /// Whether this is the meta group or another control group, rather than a partition.
     fn is_control(self) -> bool {
         self.local().0 == 0
     }
@@ -96,12 +96,12 @@ impl GroupIdExt for GroupId {
     }
 }
 
-/// Counts how often a database was sealed or unsealed. The highest epoch holds, so a delayed entry changes nothing.
+/// Counts how often a database was sealed or unsealed. The highest epoch wins, so a delayed entry changes nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SealEpoch(pub u64);
 
 impl SealEpoch {
-    /// That of a partition which is being loaded.
+    /// The epoch of a partition that is being loaded.
     pub const LOADING: Self = Self(1);
 
     #[must_use]

@@ -1,4 +1,4 @@
-//! The life cycle of databases: which commands the directory takes, and what each job does next.
+//! The life cycle of databases: which commands the directory accepts, and what each job does next.
 //!
 //! ```text
 //! Create ─▶ loading ─Cancel─▶ failed
@@ -11,7 +11,7 @@
 //!            └─────────────────────── Undrop ───────────────────────┘
 //! ```
 //!
-//! Any node may drive a job, also several at once.
+//! Any node may drive a job, and several may do so concurrently.
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
@@ -29,7 +29,7 @@ use super::{
 use crate::{GroupDescriptor, MetaState, ReplicaPlace};
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
-/// Changes that are remembered, for those whose answer was lost.
+/// How many recent changes are recorded, so that a writer whose response was lost can learn the outcome.
 const WRITERS_MAX: usize = 64;
 /// No retired layout is meant to be kept this long.
 const RETIRED_SECONDS_MAX: u64 = 600;
@@ -40,22 +40,22 @@ pub enum JobStep {
     /// Have every partition commit the epoch, then propose [`DatabaseCommand::Finish`].
     Seal(LayoutId, SealEpoch),
     Propose(DatabaseCommand),
-    /// Go on from the checkpoint.
+    /// Continue the copy from its checkpoint.
     Copy(CopyJob),
-    /// The source has another layout by now.
+    /// Restart the copy, because its source has switched to another layout.
     Restart(CopyJob),
     /// Propose [`DatabaseCommand::Expire`].
     Schedule(SealEpoch),
     /// The successor is complete. Check its guard, then propose [`DatabaseCommand::Supersede`].
     Replace(Replacement),
-    /// The job of this database comes first.
+    /// Wait for the job of this database.
     Await(DatabaseId),
 }
 
-/// The clocks that jobs go by.
+/// The clocks that jobs use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// The wall clock, in seconds. It may be wrong, so it ends only what holds no data of its own.
+    /// The wall clock, in seconds. It may be wrong, so it expires only what holds no data of its own.
     pub unix: u64,
     /// A timestamp of the meta group's oracle: microseconds for which the cluster has run. `None` below feature level 11.
     pub uptime: Option<u64>,
@@ -215,7 +215,7 @@ impl Directory {
         require(voters.iter().all(is_placed), Misplaced)
     }
 
-    /// A refused change uses up its version too, so that its writer learns the outcome.
+    /// A refused change also consumes its version, so that its writer learns the outcome.
     pub(crate) fn apply(
         self: &mut Arc<Self>,
         state: &mut MetaState,
@@ -268,15 +268,15 @@ impl Directory {
                 }
             }
             DatabaseCommand::Purge(id, _) => self.purge(id)?,
-            DatabaseCommand::Repartition(id, layout) => self.found(state, id, &layout)?,
+            DatabaseCommand::Repartition(id, layout) => self.create_layout(state, id, &layout)?,
             DatabaseCommand::Checkpoint(target, checkpoint) => {
                 self.owner_mut(target)?.copy.as_mut()?.checkpoint = checkpoint;
             }
             DatabaseCommand::Restart(target, layout) => {
                 let id = self.layouts.remove(&target)?.database;
-                self.found(state, id, &layout)?;
+                self.create_layout(state, id, &layout)?;
             }
-            DatabaseCommand::Cancel(target, why) => self.cancel(self.owner(target), why)?,
+            DatabaseCommand::Cancel(target, reason) => self.cancel(self.owner(target), reason)?,
             DatabaseCommand::Pause(target, _) => self.owner_mut(target)?.begin_epoch(Switching),
             DatabaseCommand::Resume(id, _) => self.get_mut(id)?.begin_epoch(Starting),
             DatabaseCommand::Switch { target, kept_until, inheritance, .. } => {
@@ -326,7 +326,7 @@ impl Directory {
                 let target = replacement.target;
                 self.begin_drop(target, kept_until)?;
             }
-            DatabaseCommand::Abandon(successor, why) => self.abandon(successor, why)?,
+            DatabaseCommand::Abandon(successor, reason) => self.abandon(successor, reason)?,
             DatabaseCommand::Adopt { id, parent } => self.set_parent(id, Some(parent), 0)?,
         }
         Some(())
@@ -380,10 +380,10 @@ impl Directory {
             ..Database::default()
         };
         self.databases.insert(id, database);
-        self.found(state, id, layout).map(|()| id)
+        self.create_layout(state, id, layout).map(|()| id)
     }
 
-    fn found(
+    fn create_layout(
         &mut self,
         state: &mut MetaState,
         id: DatabaseId,
@@ -406,13 +406,13 @@ impl Directory {
         Some(())
     }
 
-    fn cancel(&mut self, id: DatabaseId, why: String) -> Option<()> {
+    fn cancel(&mut self, id: DatabaseId, reason: String) -> Option<()> {
         let database = self.get_mut(id)?;
         let target = database.copy.take()?.target;
         if database.lineage.replacement.is_some() {
-            return self.abandon(id, why);
+            return self.abandon(id, reason);
         }
-        database.failure = Some(why);
+        database.failure = Some(reason);
         match database.status {
             Loading => (database.status, database.layout) = (Failed, id.home()),
             Switching => database.begin_epoch(Starting),
@@ -439,7 +439,7 @@ impl Directory {
 /// Returns the new group's founders.
 fn add_group(state: &mut MetaState, group: GroupId, peers: &[PeerId]) -> Vec<ReplicaId> {
     let replicas =
-        Vec::from_iter(peers.iter().map(|&peer| ReplicaPlace { replica: state.mint_replica(), peer }));
+        Vec::from_iter(peers.iter().map(|&peer| ReplicaPlace { replica: state.allocate_replica_id(), peer }));
     let founders = replicas.iter().map(|place| place.replica).collect();
     let (learners, retired, changing) = Default::default();
     state.map.groups.push(GroupDescriptor { group, replicas, learners, retired, changing });

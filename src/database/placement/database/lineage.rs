@@ -1,8 +1,8 @@
-//! Which databases derive from which, and how one takes the place of another. From feature level 11.
+//! Database lineage: which databases derive from which, and how one replaces another. From feature level 11.
 //!
-//! A *successor* is built without a name, while its *target* goes on serving. When the successor is complete, the target is dropped, and
-//! its name passes on in the same change that ends its seal. A successor that descends from its target also takes the target's place
-//! in the family, so that the branch which it was copied from is its branch from then on, and no longer its source.
+//! A *successor* is built without a name, while its *target* keeps serving. When the successor is complete, the target is dropped, and
+//! its name passes on in the same change that completes its seal. A successor that descends from its target also takes the target's
+//! place in the family: the branch that it was copied from becomes its branch, and is no longer its source.
 
 use alloc::{string::String, vec::Vec};
 
@@ -14,11 +14,11 @@ use super::{Database, DatabaseId, Directory};
 pub struct Lineage {
     /// The database has all writes of its parent below this timestamp. 0: that is not known.
     pub fork: u64,
-    /// The first database of its family, which may be purged by now. `None`: that of its parent, or else itself.
+    /// The first database of its family, which may be purged by now. `None`: the parent's family, or else the database itself.
     pub family: Option<DatabaseId>,
     /// The [uptime](super::Now::uptime) at which a dropped database is purged.
     pub expires: Option<u64>,
-    /// It is a successor.
+    /// Set while the database is a successor.
     pub replacement: Option<Replacement>,
 }
 
@@ -49,7 +49,7 @@ impl Directory {
         core::iter::successors(Some(id), |id| self.get(*id)?.parent)
     }
 
-    /// The timestamp from which a database may lack the writes of an ancestor. `None`: that is no ancestor of it.
+    /// The timestamp from which a database may lack the writes of an ancestor. `None`: `ancestor` is not an ancestor.
     pub fn divergence(&self, id: DatabaseId, ancestor: DatabaseId) -> Option<u64> {
         let path = self.ancestry(id).position(|id| id == ancestor)?;
         self.ancestry(id).take(path).filter_map(|id| Some(self.get(id)?.lineage.fork)).min()
@@ -122,10 +122,10 @@ impl Directory {
         Some(())
     }
 
-    /// Deletes a successor, and keeps the reason with its target.
-    pub(super) fn abandon(&mut self, successor: DatabaseId, why: String) -> Option<()> {
+    /// Deletes a successor, and records the reason in its target.
+    pub(super) fn abandon(&mut self, successor: DatabaseId, reason: String) -> Option<()> {
         let target = self.get(successor)?.lineage.replacement?.target;
-        self.get_mut(target)?.failure = Some(why);
+        self.get_mut(target)?.failure = Some(reason);
         self.purge(successor)
     }
 
@@ -135,7 +135,7 @@ impl Directory {
         all.filter(|(_, lineage)| *lineage != Lineage::default()).collect()
     }
 
-    /// Returns false unless they are exactly what [`Self::lineages`] returns afterwards.
+    /// Restores decoded lineages. Returns false unless [`Self::lineages`] then returns exactly these.
     pub(crate) fn restore_lineages(&mut self, lineages: &[(DatabaseId, Lineage)]) -> bool {
         for (id, lineage) in lineages {
             self.databases.get_mut(id).into_iter().for_each(|database| database.lineage = *lineage);
@@ -143,7 +143,7 @@ impl Directory {
         self.lineages() == lineages
     }
 
-    /// Whether the ancestry ends, and a successor has the name of a target that holds it.
+    /// Whether the ancestry is acyclic and, for a successor, its target holds its name and has no other successor.
     pub(super) fn has_valid_lineage(&self, id: DatabaseId) -> bool {
         let replacement = self.get(id).and_then(|database| database.lineage.replacement);
         self.ancestry(id).nth(self.databases.len() + 1).is_none()

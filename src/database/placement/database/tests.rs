@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     fn rest(&mut self) {
-        assert!((0..500).any(|_| self.step(|_| true) == 0), "the plan does not come to rest");
+        assert!((0..500).any(|_| self.step(|_| true) == 0), "the plan does not converge");
     }
 
     fn voters(&self, group: GroupId) -> Vec<PeerId> {
@@ -88,7 +88,7 @@ impl Cluster {
         peers
     }
 
-    /// The fewest and the most replicas of a node, and the same of leaderships.
+    /// The minimum and maximum number of replicas per node, and of leaderships per node.
     fn shares(&self) -> [(usize, usize); 2] {
         let leaders =
             preferred_leaders(&self.0.state().map, &self.0.directory(), |_| true, FeatureLevel::CURRENT);
@@ -233,7 +233,7 @@ fn databases_and_their_leaders_are_spread_evenly_also_after_growth() {
 
 proptest! {
     #[test]
-    fn placement_comes_to_rest_with_all_copies(nodes in 1_u8..7, events in prop::collection::vec((0..9, 1_u8..8), 0..50)) {
+    fn placement_converges_with_all_copies(nodes in 1_u8..7, events in prop::collection::vec((0..9, 1_u8..8), 0..50)) {
         let mut cluster = Cluster::new(nodes);
         for (count, (kind, node)) in events.into_iter().enumerate() {
             let entry = match kind {

@@ -51,11 +51,11 @@ fn every_group_has_the_replicas_it_should() {
         assert_eq!(state.map.groups.len(), 65);
         let meta = &state.map.groups[0];
         assert_eq!(meta.replicas.len(), usize::from(nodes).min(META_VOTERS_MAX));
-        assert_eq!(meta.replicas.len() + meta.learners.len(), usize::from(nodes), "everybody follows it");
+        assert_eq!(meta.replicas.len() + meta.learners.len(), usize::from(nodes), "every node is a member");
         assert!(state.map.groups[1..].iter().all(|group| group.replicas.len() == expected));
         let minted: Vec<u64> =
             state.map.groups.iter().flat_map(GroupDescriptor::places).map(|place| place.replica.0).collect();
-        assert_eq!(minted, (1..state.next_replica).collect::<Vec<_>>(), "minted one by one");
+        assert_eq!(minted, (1..state.next_replica).collect::<Vec<_>>(), "ids are consecutive");
         assert_eq!(state.next_peer, u64::from(nodes) + 1);
     }
 }
@@ -81,7 +81,7 @@ fn another_directory_or_name_makes_another_cluster() {
 }
 
 #[test]
-fn what_cannot_be_a_cluster_is_refused_with_the_reason() {
+fn an_invalid_bootstrap_is_refused_with_the_reason() {
     let changed = |change: fn(&mut GenesisMember)| {
         let mut list = members(3);
         change(&mut list[1]);

@@ -1,21 +1,21 @@
-//! From delays to an alarm: outlier test and hysteresis.
+//! Turns delay samples into an alarm, with an outlier test and hysteresis.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// A delay is an outlier where it exceeds the recent peaks of its kind by this factor.
+/// A delay is an outlier if it exceeds the recent peaks of comparable disks or links by this factor.
 const OUTLIER_FACTOR: u32 = 4;
-/// So many bad samples among the last eight raise the alarm.
+/// This many bad samples among the last eight raise the alarm.
 const SUSTAINED: u32 = 6;
 /// Good ticks that clear an alarm: ten seconds.
 const RECOVERY_TICKS: u32 = 40;
-/// How often relapses double that.
+/// How many times relapses can double the recovery time.
 const DOUBLINGS_MAX: u32 = 4;
-/// So many of them delay a recovery.
+/// This many bad samples among the last eight delay a recovery.
 const LINGERING: u32 = 3;
-/// The delay, in ticks, by as many spikes as raise the alarm. A recovery does not start over, or rare noise would prevent it.
+/// The total delay of a recovery, in ticks, by as many spikes as raise the alarm. If recovery restarted, rare noise would prevent it.
 const SETBACK_TICKS: u32 = 160;
-/// Ticks without an alarm after which the next one is no relapse: ten minutes.
+/// Ticks without an alarm after which the next one does not count as a relapse: ten minutes.
 const PROBATION_TICKS: u32 = 2400;
 /// Ticks for which a bad sample counts as recent.
 const RECENT_TICKS: u32 = 4;
@@ -38,7 +38,7 @@ pub(super) enum Grade {
 pub(super) struct Thresholds {
     pub(super) slow: Duration,
     pub(super) spike: Duration,
-    /// So many spikes among the last 64 samples raise the alarm.
+    /// This many spikes among the last 64 samples raise the alarm.
     pub(super) spikes: u32,
 }
 
@@ -46,13 +46,13 @@ pub(super) struct Thresholds {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delay {
     pub(super) measured: Duration,
-    /// Its own past.
+    /// The usual delay of the same disk or link.
     pub(super) baseline: Duration,
-    /// The recent peak of its kind elsewhere.
+    /// The recent peak of comparable disks or links.
     pub(super) noise: Duration,
 }
 
-/// Rises quickly, and clears after a healthy period that doubles with each relapse.
+/// An alarm that is raised quickly, and clears after a healthy period that doubles with each relapse.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Alarm {
     /// One bit per sample, the latest lowest.
@@ -68,7 +68,7 @@ pub(super) struct Alarm {
 impl Alarm {
     pub(super) fn grade(&self, Delay { measured, baseline, noise }: Delay, thresholds: &Thresholds) -> Grade {
         let excess = measured.saturating_sub(baseline.saturating_mul(3));
-        // The others get noisier once they have taken over the load, which must not pass for a recovery.
+        // The other nodes get noisier once they have taken over the load, which must not be mistaken for a recovery.
         let factor = if self.is_raised() { OUTLIER_FACTOR / 2 } else { OUTLIER_FACTOR };
         if excess < thresholds.slow || excess < noise.saturating_mul(factor) {
             Grade::Good
@@ -79,7 +79,7 @@ impl Alarm {
         }
     }
 
-    /// `None`: the tick had no sample.
+    /// Records a tick's grade; `None` if the tick had no sample.
     pub(super) fn record(&mut self, grade: Option<Grade>, thresholds: &Thresholds) {
         if let Some(grade) = grade {
             self.bad = self.bad << 1 | u8::from(grade >= Grade::Slow);
@@ -121,7 +121,7 @@ impl Alarm {
     }
 }
 
-/// A maximum that halves in about seven samples.
+/// A decaying maximum, with a half-life of about seven samples.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Peak(Duration);
 

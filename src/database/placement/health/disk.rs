@@ -1,4 +1,4 @@
-//! A node's judgement of its own disk.
+//! Health checks of a node's own disk.
 
 use core::time::Duration;
 
@@ -35,16 +35,16 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// `noise`: how long other nodes' flushes take at present.
+    /// `noise`: the current flush latency of the other nodes.
     pub(super) fn grade(&mut self, sample: DiskSample, noise: Duration, election_timeout: Duration) {
         let thresholds = Thresholds { slow: election_timeout / 10, spike: election_timeout / 3, spikes: 16 };
         let before = core::mem::replace(&mut self.sample, sample);
         self.in_use = self.in_use.saturating_sub(1);
         let grade = match sample {
-            // A flush that waited for room says nothing about speed.
+            // A flush that waited for free space says nothing about the disk's speed.
             DiskSample::Flush(_) if before == DiskSample::Full => Some(Grade::Good),
             DiskSample::Flush(measured) => {
-                // The cap keeps a restart from excusing a disk that was slow from the first flush on.
+                // The cap keeps a disk that is slow from its first flush after a restart from getting a slow baseline.
                 let baseline = measured.min(self.baseline.unwrap_or(thresholds.slow / 4));
                 (self.baseline, self.in_use) = (Some(baseline), IDLE_TICKS);
                 self.peak.record(measured.min(HUNG));
@@ -55,7 +55,7 @@ impl Disk {
         self.alarm.record(grade, &thresholds);
     }
 
-    /// What others may compare their disks with.
+    /// The peak flush latency that other nodes may compare their disks with.
     pub(super) fn peak(&self) -> Option<Duration> {
         (self.in_use > 0 && !self.alarm.is_raised()).then_some(self.peak.get())
     }

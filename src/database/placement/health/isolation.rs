@@ -1,13 +1,13 @@
-//! A node's judgement of whether it is cut off.
+//! Detects whether this node is partitioned from the majority.
 
 use super::{Sickness, report::Symptom};
 
-/// Ticks without a majority after which a node calls itself isolated.
+/// Ticks without a reachable majority after which a node considers itself isolated.
 const ISOLATED_TICKS: u32 = 3;
 /// Ticks within which another isolation means that the network flaps.
 const RELAPSE_TICKS: u32 = 40;
 
-/// One isolation ends at once, since it may have been the others that were gone. Repeated ones are a sickness.
+/// A single isolation clears at once, since the other nodes may have been at fault. Repeated isolations make the node sick.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
     /// Consecutive ticks without a meta leader and without a majority in reach.

@@ -1,4 +1,4 @@
-//! A node's judgement of the direct path to one peer.
+//! Health checks of the direct path to one peer.
 //!
 //! The reports on the Raft stream measure that path for free, as long as the stream uses it. Probes cover the rest: a path that
 //! is being relayed around, a stream whose reports queue behind bulk data, and the connections of the node that does not dial the
@@ -14,11 +14,11 @@ use super::{
 };
 use kotoba_consensus::raft::{BootEpoch, PeerId};
 
-/// Ticks that may pass without a report, which waits for a frame that leaves anyway.
+/// Ticks that may pass without a report, because reports piggyback on other frames.
 const SLACK_TICKS: u32 = 2;
-/// The same before a peer's first report, which waits for the reconnect backoff.
+/// The slack before a peer's first report, which waits for the reconnect backoff.
 const CONNECT_TICKS: u32 = 10;
-/// Ticks for which the last report of a silent peer is kept in mind.
+/// Ticks for which the last report of a silent peer is kept.
 const STALE_TICKS: u32 = 40;
 /// Round trips that a probe may need to set up its connection.
 const SETUP_ROUND_TRIPS: u32 = 3;
@@ -67,7 +67,7 @@ pub(super) fn thresholds(election_timeout: Duration) -> Thresholds {
 pub(super) struct Link {
     pub(super) boot: BootEpoch,
     pub(super) relay: Option<Relay>,
-    /// The latest tick's.
+    /// The grade of the latest tick.
     pub(super) grade: Grade,
     report: Option<Report>,
     /// Ticks since the peer's last report.
@@ -81,7 +81,7 @@ pub(super) struct Link {
     is_stream_direct: bool,
     has_unmeasured_traffic: bool,
     baseline: Option<Duration>,
-    /// The baseline, or that of the best detour where that is shorter.
+    /// The baseline, or that of the best detour if that is shorter.
     expected: Duration,
     /// The latest tick's round trip or wait, whichever is longer.
     delay: Option<Duration>,
@@ -89,14 +89,14 @@ pub(super) struct Link {
     overdue: Duration,
     peak: Peak,
     alarm: Alarm,
-    /// The same for probes alone, compared with the stream that the peer dialled.
+    /// The delay of probes alone, which is compared with the stream that the peer dialled.
     probe_delay: Option<Duration>,
     stream_peak: Peak,
     pub(super) egress: Alarm,
 }
 
 impl Link {
-    /// The peer runs anew: its past does not count.
+    /// Clears the history after the peer has restarted.
     pub(super) fn restart(&mut self, boot: BootEpoch) {
         *self = Self { boot, ..Self::default() };
     }
@@ -168,7 +168,7 @@ impl Link {
         self.unheard > self.slack()
     }
 
-    /// Whether the peer runs, and still no direct connection to it comes about.
+    /// Whether the peer is running, but no direct connection to it can be established.
     pub(super) fn is_undiallable(&self) -> bool {
         self.unanswered >= UNDIALLABLE_TICKS && !self.is_silent()
     }
@@ -182,7 +182,7 @@ impl Link {
         self.report.as_ref().filter(|_| self.unheard <= STALE_TICKS)
     }
 
-    /// Whether either end has found fault with the link.
+    /// Whether either end considers the link faulty.
     pub(super) fn is_impaired(&self, own: PeerId) -> bool {
         let reverse = self.fresh_report().and_then(|report| report.links.get(&own));
         self.is_silent()
@@ -191,7 +191,7 @@ impl Link {
             || reverse.is_some_and(|link| link.has_alarm)
     }
 
-    /// The recent extra delay, where other links may be compared with this one.
+    /// The recent extra delay, if this link can serve as a reference for others.
     pub(super) fn peak(&self) -> Option<Duration> {
         let is_in_use = self.fresh_report().is_some() && self.relay.is_none() && self.is_stream_direct;
         is_in_use.then_some(self.peak.get())

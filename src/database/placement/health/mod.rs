@@ -1,4 +1,4 @@
-//! Which nodes are sick and which links are broken: detection of gray failures.
+//! Gray failure detection: which nodes are sick and which links are broken.
 //!
 //! Every [`TICK`] a node grades its own disk and its direct link to each peer, and sends all peers a [`Report`]. A delay is bad
 //! only if it stands out from its own past *and* from the other disks or links, so a far region or common overload raises no
@@ -53,7 +53,7 @@ pub const TICK: Duration = Duration::from_millis(250);
 pub struct Measurements {
     /// One for each other member.
     pub links: BTreeMap<PeerId, LinkSample>,
-    /// The members whose opinion of others counts. Learners in a far region must not outvote them.
+    /// The members whose reports about others count. Learners in a far region must not outvote them.
     pub voters: BTreeSet<PeerId>,
     pub disk: DiskSample,
     /// How late the tick ran.
@@ -66,7 +66,7 @@ pub struct Measurements {
 #[derive(Debug)]
 pub struct Detector {
     own: PeerId,
-    /// Scales all thresholds: whoever raises it expects a noisy environment.
+    /// Scales all thresholds: an operator who raises it expects a noisy environment.
     election_timeout: Duration,
     links: BTreeMap<PeerId, Link>,
     disk: Disk,
@@ -117,7 +117,7 @@ impl Detector {
         self.view = self.verdicts(&measured.voters);
     }
 
-    /// What to send to every peer.
+    /// The report to send to every peer.
     pub const fn report(&self) -> &Report {
         &self.report
     }
@@ -133,7 +133,7 @@ impl Detector {
 
     /// Whether to probe the direct path to a peer during the next tick.
     pub fn wants_probe(&self, peer: PeerId) -> bool {
-        // Where connections to one peer are bad, probes of the others tell whose fault that is.
+        // If connections to one peer are bad, probing the others shows which end is at fault.
         self.links.get(&peer).is_some_and(Link::wants_probe)
             || self.links.values().any(|link| link.egress.is_raised())
     }
@@ -147,7 +147,7 @@ impl Detector {
         self.links.retain(|peer, _| samples.contains_key(peer));
         for (peer, mut sample) in samples {
             sample.was_called |= self.dials_for_tunnel(peer);
-            // A restart clears a peer's record, also where only others have seen it yet.
+            // A restart clears a peer's history, even if only other nodes have seen the restart so far.
             let seen =
                 self.fresh_reports().filter_map(|(_, report)| Some(report.links.get(&peer)?.boot)).max();
             let detour = self.detours(peer).map(|detour| detour.round_trip).min();
@@ -178,10 +178,10 @@ impl Detector {
         }
     }
 
-    /// A node whose outgoing connections are bad looks healthy to those who dial it.
+    /// Checks this node's outgoing connections. If only those are bad, it looks healthy to the peers that dial it.
     fn egress_symptom(&self) -> Option<Symptom> {
         let links = || self.links.values();
-        // Once it is raised, the links recover one by one.
+        // Once the symptom is raised, the quorum drops to two, because the links recover one by one.
         let was_bad = self.report.symptom.is_some_and(|symptom| !symptom.cause.is_of_disk());
         let quorum = if was_bad { 2 } else { (links().len() / 2 + 1).max(2) };
         let is_bad = links().any(|link| link.egress.is_raised())

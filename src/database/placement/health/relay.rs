@@ -41,7 +41,7 @@ impl Detector {
         }
     }
 
-    /// Every change of path costs the calls under way, so a relay is kept while it works.
+    /// Every change of path fails the calls in flight, so a relay is kept while it works.
     fn choose_relay(&self, peer: PeerId, link: &Link) -> Option<Relay> {
         if !link.to_report().has_alarm || (link.relay.is_none() && link.grade == Grade::Good) {
             return None;

@@ -1,4 +1,4 @@
-//! What nodes tell each other every tick. The order of fields and variants is the wire format of feature level 7.
+//! The health report that nodes exchange every tick. The order of fields and variants is the wire format of feature level 7.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -13,20 +13,20 @@ use kotoba_consensus::raft::{BootEpoch, PeerId};
 pub struct Report {
     pub(super) boot: BootEpoch,
     pub(super) is_draining: bool,
-    /// Its timers fire late.
+    /// The node's timers fire late.
     pub(super) is_starved: bool,
     pub(super) flush_peak: Option<Duration>,
-    /// What only the node itself can see.
+    /// A symptom that only the node itself can observe.
     pub(super) symptom: Option<Symptom>,
     pub(super) links: BTreeMap<PeerId, LinkReport>,
-    /// The peers that most voters complain of. One that accepts no connections may hear it from nobody else.
+    /// The peers that most voters report as faulty. A peer that accepts no connections may not learn this any other way.
     pub(super) accused: BTreeMap<PeerId, Symptom>,
 }
 
 /// The direct path from the reporter to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LinkReport {
-    /// The run of the peer that was observed.
+    /// The incarnation of the peer that was observed.
     pub(super) boot: BootEpoch,
     /// The shortest round trip.
     pub(super) baseline: Option<Duration>,

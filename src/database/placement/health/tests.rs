@@ -231,7 +231,7 @@ fn a_node_that_can_dial_nobody_is_sick() {
 }
 
 #[test]
-fn a_node_with_a_bad_network_is_steadily_sick_in_its_own_eyes() {
+fn a_node_with_a_bad_network_steadily_reports_itself_sick() {
     for node in 0..3 {
         let mut cluster = Cluster::warm(3);
         cluster.paths[node].fill(Some(ms(100)));

@@ -1,4 +1,4 @@
-//! From all nodes' reports to the verdicts.
+//! Combines all nodes' reports into health verdicts.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ impl Detector {
     pub(super) fn verdicts(&self, voters: &BTreeSet<PeerId>) -> HealthView {
         let members = self.links.keys().copied().chain([self.own]);
         let symptoms = members.filter_map(|member| Some((member, self.symptom(member, voters)?)));
-        // Learners and tie-breakers lead nothing, so they take no place in the minority.
+        // Learners and tie-breakers lead nothing, so they do not count towards the minority that may be sick.
         let (voting, others): (Vec<_>, Vec<_>) =
             symptoms.partition(|(member, _)| voters.contains(member) && !member.is_tie_breaker());
         let sick = worst_minority(voting, voters.len()).into_iter().chain(others);
@@ -30,7 +30,7 @@ impl Detector {
         for (from, report) in recent.chain([(self.own, &self.report)]) {
             for (&to, link) in &report.links {
                 let ends = [from.min(to), from.max(to)];
-                // A relay that only outlasts its node's sickness is no news.
+                // A relay that merely remains after its node has recovered is not shown.
                 let is_shown = link.was_bad_recently || self.view.relayed.contains_key(&ends);
                 // The two ends may differ: the one that dials the stream is shown.
                 if is_shown && (from < to || !relayed.contains_key(&ends)) {
@@ -63,16 +63,16 @@ impl Detector {
         self.fresh_reports().chain([(self.own, &self.report)])
     }
 
-    /// What a member says of itself, or others of it.
+    /// The worst symptom that a member reports of itself, or that others report of it.
     fn symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
-        let told = match self.links.get(&member) {
+        let reported = match self.links.get(&member) {
             Some(link) => link.recent_report().and_then(|report| report.symptom),
             None => self.report.symptom.max(self.accusation()),
         };
-        told.max(self.observed_symptom(member, voters))
+        reported.max(self.observed_symptom(member, voters))
     }
 
-    /// What peers have concluded about this run of this node.
+    /// What peers have concluded about this incarnation of this node.
     fn accusation(&self) -> Option<Symptom> {
         let reports = self.links.values().filter_map(Link::recent_report);
         let current = reports
@@ -85,7 +85,7 @@ impl Detector {
     pub(super) fn observed_symptom(&self, member: PeerId, voters: &BTreeSet<PeerId>) -> Option<Symptom> {
         let its_report = self.reports().find(|(from, _)| *from == member).map(|(_, report)| report);
         let boot = self.links.get(&member).map_or(self.report.boot, |link| link.boot);
-        // A bad network also withholds the reports that say so.
+        // A bad network also delays the reports that say so.
         let overdue = self.links.iter().filter(|(_, link)| member == self.own && link.is_silent());
         let overdue = overdue.filter_map(|(&peer, link)| Some((peer, link.recent_report()?)));
         let observers =
@@ -100,7 +100,7 @@ impl Detector {
         })
     }
 
-    /// Keeps the cause from alternating between two readings of one fault.
+    /// Keeps the cause from flapping between two interpretations of one fault.
     fn stable_cause(&self, member: PeerId, cause: Sickness) -> Sickness {
         let was_heard_recently = self.links.get(&member).is_some_and(|link| link.recent_report().is_some());
         match (self.view.sick.get(&member), cause) {
@@ -116,12 +116,12 @@ impl Detector {
     }
 }
 
-/// Why a node that runs answers late.
+/// Why a running node responds late.
 const fn slowness(report: &Report) -> Sickness {
     if report.is_starved { Sickness::Starved } else { Sickness::SlowNetwork }
 }
 
-/// The sickest voters, short of half of all. None is singled out while one just as sick has to stay in service.
+/// The sickest voters, fewer than half of all. None is singled out while an equally sick one has to stay in service.
 fn worst_minority(mut symptoms: Vec<(PeerId, Symptom)>, voters: usize) -> Vec<(PeerId, Symptom)> {
     symptoms.sort_by_key(|&(_, symptom)| Reverse(symptom));
     let tolerated = symptoms.get(voters.saturating_sub(1) / 2).map(|&(_, symptom)| symptom);

@@ -90,7 +90,7 @@ pub struct Relay {
     pub fault: LinkFault,
 }
 
-/// One node's opinion of all members, itself included. A wrong one costs speed, never safety.
+/// One node's view of the health of all members, itself included. A wrong view costs performance, never safety.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HealthView {
     /// At most a minority of the voters, and any learners and tie-breakers.

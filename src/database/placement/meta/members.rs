@@ -1,4 +1,4 @@
-//! Who comes, who goes, and what each node is there for.
+//! The commands that add, replace and remove nodes, and assign their roles and zones.
 
 use alloc::{collections::BTreeSet, string::String};
 
@@ -9,12 +9,12 @@ use crate::{
 };
 use kotoba_consensus::raft::{GroupId, PeerId, ReplicaId};
 
-/// Whether a text can be a zone's name: the same as a node's.
+/// Whether a zone name is valid. The rules are those of node ids.
 pub(crate) fn is_zone(name: &str) -> bool {
     NodeId::from(name).is_valid()
 }
 
-/// A learner is there for its data.
+/// A tie-breaker cannot be a learner, whose only purpose is to hold data.
 fn check_role(kind: Kind, role: MemberRole) -> Result<(), MetaRefusal> {
     if (kind, role) == (Kind::TieBreaker, MemberRole::Learner) { Err(MetaRefusal::Misplaced) } else { Ok(()) }
 }
@@ -30,8 +30,8 @@ impl MetaState {
             return Err(MetaRefusal::InvalidName);
         }
         if let Some((_, member)) = self.active().find(|(_, member)| member.node == node) {
-            let is_there = member.address == announcement.address;
-            return if is_there { Ok(()) } else { Err(MetaRefusal::NameTaken) };
+            let is_same_address = member.address == announcement.address;
+            return if is_same_address { Ok(()) } else { Err(MetaRefusal::NameTaken) };
         }
         if !self.announced.contains_key(&node) && self.names().len() >= NODES_MAX {
             return Err(MetaRefusal::TooManyNodes);
@@ -47,7 +47,7 @@ impl MetaState {
         incarnation: Incarnation,
         kind: Kind,
     ) -> Result<PeerId, MetaRefusal> {
-        if let Some(peer) = self.known(node, incarnation)? {
+        if let Some(peer) = self.known_peer(node, incarnation)? {
             return Ok(peer);
         }
         if self.active_peer(node).is_some() {
@@ -68,8 +68,8 @@ impl MetaState {
         check_role(kind, role)?;
         let peer = self.admit(node, address, incarnation, role, kind)?;
         self.announced.remove(node);
-        // Every node follows the meta group from its first moment: it has to learn what it shall hold.
-        let replica = self.mint_replica();
+        // Every node joins the meta group as a learner at once, because the map tells it which replicas to hold.
+        let replica = self.allocate_replica_id();
         let meta = &mut self.map.groups[0];
         meta.learners.push(ReplicaPlace { replica, peer });
         meta.changing.push(replica);
@@ -84,7 +84,7 @@ impl MetaState {
         incarnation: Incarnation,
     ) -> Result<PeerId, MetaRefusal> {
         let old = self.active_peer(node).ok_or(MetaRefusal::UnknownNode)?;
-        if let Some(peer) = self.known(node, incarnation)? {
+        if let Some(peer) = self.known_peer(node, incarnation)? {
             return Ok(peer);
         }
         check_address(&address)?;
@@ -97,8 +97,8 @@ impl MetaState {
         Ok(new)
     }
 
-    /// The number of a data directory that is `node`'s current one; `None` for one never heard of.
-    fn known(&self, node: &NodeId, incarnation: Incarnation) -> Result<Option<PeerId>, MetaRefusal> {
+    /// The peer id of `node`'s current data directory; `None` if the directory is unknown.
+    fn known_peer(&self, node: &NodeId, incarnation: Incarnation) -> Result<Option<PeerId>, MetaRefusal> {
         let Some((peer, member)) = self.member_by_incarnation(incarnation) else { return Ok(None) };
         if member.node != *node {
             return Err(MetaRefusal::OtherNodesDirectory);
@@ -110,7 +110,7 @@ impl MetaState {
         }
     }
 
-    /// Gives a data directory a number.
+    /// Registers a data directory as a member with a new peer id.
     fn admit(
         &mut self,
         node: &NodeId,
@@ -126,16 +126,16 @@ impl MetaState {
         self.next_peer += 1;
         let member = Member { node: node.clone(), address, incarnation, status: MemberStatus::Active, role };
         let previous = self.members.insert(peer, member);
-        assert!(previous.is_none(), "peer numbers are given out once");
+        assert!(previous.is_none(), "peer ids are never reused");
         Ok(peer)
     }
 
-    /// Mints a new replica at `new` in the place of each one at `old`.
+    /// Replaces each replica on `old` with a new one on `new`.
     fn replace_replicas(&mut self, old: PeerId, new: PeerId) {
         for group in &mut self.map.groups {
             let place = ReplicaPlace { replica: ReplicaId(self.next_replica), peer: new };
-            let minted = group.replace(|place| place.peer == old, place);
-            self.next_replica += u64::from(minted && !mutant!(ReplicaIdReused));
+            let was_replaced = group.replace(|place| place.peer == old, place);
+            self.next_replica += u64::from(was_replaced && !mutant!(ReplicaIdReused));
         }
         self.map.epoch += 1;
     }
@@ -146,7 +146,7 @@ impl MetaState {
         let member = member.ok_or(MetaRefusal::UnknownPeer)?;
         if member.address != address {
             member.address = address;
-            // Routers hold addresses, too: they must learn that theirs is stale.
+            // Routers cache addresses too, and the new epoch tells them that theirs is stale.
             self.map.epoch += 1;
         }
         Ok(())
@@ -165,7 +165,7 @@ impl MetaState {
         if before == MemberRole::Voter && role != MemberRole::Voter && !peer.is_tie_breaker() {
             let left =
                 self.voting().filter(|(other, _)| *other != peer && !absent.contains(other)).count() as u32;
-            // With too few nodes every voter gets every partition, and that would wait for an absent one.
+            // With too few nodes every voter gets every partition, and those moves would wait for an absent node.
             let would_wait = |other: PeerId| {
                 absent.contains(&other)
                     && self.map.partitions().any(|group| group.replica_at(other).is_none())
@@ -214,11 +214,11 @@ impl MetaState {
         Ok(())
     }
 
-    /// Whether a node is to leave and nothing rests on it any more.
+    /// Checks that a node is leaving and that no group depends on it any more.
     #[doc(hidden)]
     pub fn check_removal(&self, peer: PeerId) -> Result<(), MetaRefusal> {
         let role = self.role_of(peer).ok_or(MetaRefusal::UnknownPeer)?;
-        // A learner of the meta group it is to its last moment: so it hears that it may go.
+        // The node remains a learner of the meta group to the end, so that it learns of its own removal.
         let (meta, partitions) = self.map.groups.split_first().expect("there is a meta group");
         let votes = meta.replicas.iter().any(|place| place.peer == peer) || meta.moves(peer);
         let held = partitions.iter().filter(|group| group.living_at(peer).is_some()).count();

@@ -1,4 +1,4 @@
-//! Where a group's replicas should be, changed one step at a time.
+//! The commands that change a group's desired placement, one step at a time.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -21,7 +21,7 @@ impl MetaState {
         if peers(&descriptor.replicas) == sorted(voters) && peers(&descriptor.learners) == sorted(learners) {
             return Ok(());
         }
-        if !descriptor.is_settled() && !descriptor.calls_off(voters, learners) {
+        if !descriptor.is_settled() && !descriptor.only_cancels_pending(voters, learners) {
             return Err(MetaRefusal::GroupMoving);
         }
         self.check_places(descriptor, voters, learners)?;
@@ -31,7 +31,7 @@ impl MetaState {
         Ok(())
     }
 
-    /// Each node is named once and there for what it is named for.
+    /// Checks that each node is listed once, and that its role allows its place in the group.
     fn check_places(
         &self,
         descriptor: &GroupDescriptor,
@@ -39,30 +39,30 @@ impl MetaState {
         learners: &[PeerId],
     ) -> Result<(), MetaRefusal> {
         let named = sorted(&[voters, learners].concat());
-        let once = named.windows(2).all(|pair| pair[0] != pair[1]);
+        let are_distinct = named.windows(2).all(|pair| pair[0] != pair[1]);
         let votes_already = |peer: &PeerId| descriptor.replicas.iter().any(|place| place.peer == *peer);
-        let vote = voters.iter().all(|peer| match self.role_of(*peer) {
+        let may_vote = voters.iter().all(|peer| match self.role_of(*peer) {
             Some(MemberRole::Voter) => true,
             Some(MemberRole::Learner | MemberRole::Drained | MemberRole::Leaving) => votes_already(peer),
             None => false,
         });
         let is_meta = descriptor.group == GroupId::META;
-        let learn = learners.iter().all(|peer| match self.role_of(*peer) {
+        let may_learn = learners.iter().all(|peer| match self.role_of(*peer) {
             Some(MemberRole::Voter | MemberRole::Learner) => true,
             Some(MemberRole::Drained | MemberRole::Leaving) => {
                 is_meta || descriptor.replica_at(*peer).is_some()
             }
             None => false,
         });
-        // Who stops following the meta group hears of nothing any more.
+        // A node that is dropped from the meta group would receive no more updates.
         let stays = |place: &ReplicaPlace| named.contains(&place.peer);
-        let follow = !is_meta || descriptor.replicas.iter().chain(&descriptor.learners).all(stays);
+        let keeps_meta_members = !is_meta || descriptor.replicas.iter().chain(&descriptor.learners).all(stays);
         let tie_breakers = |peers: &[PeerId]| peers.iter().filter(|peer| peer.is_tie_breaker()).count();
-        let hold = tie_breakers(voters) <= 1 && (is_meta || tie_breakers(learners) == 0);
-        if once && vote && learn && follow && hold { Ok(()) } else { Err(MetaRefusal::Misplaced) }
+        let tie_breakers_fit = tie_breakers(voters) <= 1 && (is_meta || tie_breakers(learners) == 0);
+        if are_distinct && may_vote && may_learn && keeps_meta_members && tie_breakers_fit { Ok(()) } else { Err(MetaRefusal::Misplaced) }
     }
 
-    /// One voter comes, one goes, and there are as many as there can be.
+    /// Checks that at most one voter is added and one removed, and that the group keeps as many voters as it can.
     fn check_step(
         &self,
         descriptor: &GroupDescriptor,
@@ -70,16 +70,16 @@ impl MetaState {
         absent: &BTreeSet<PeerId>,
     ) -> Result<(), MetaRefusal> {
         let before = peers(&descriptor.replicas);
-        let come = voters.iter().filter(|peer| !before.contains(peer)).count();
-        let go = before.iter().filter(|peer| !voters.contains(peer)).count();
-        if come > 1 || go > 1 {
+        let added = voters.iter().filter(|peer| !before.contains(peer)).count();
+        let removed = before.iter().filter(|peer| !voters.contains(peer)).count();
+        if added > 1 || removed > 1 {
             return Err(MetaRefusal::NotOneStep);
         }
-        let most = match descriptor.group {
+        let voters_max = match descriptor.group {
             GroupId::META => META_VOTERS_MAX,
             _ => self.replication_factor as usize,
         };
-        let possible = self.voting().filter(|(peer, _)| !absent.contains(peer)).count().min(most);
+        let possible = self.voting().filter(|(peer, _)| !absent.contains(peer)).count().min(voters_max);
         let copies = voters.iter().filter(|peer| !peer.is_tie_breaker()).count();
         if copies < possible.min(descriptor.data_voters().count()).max(1) {
             return Err(MetaRefusal::TooFewVoters { voters: copies as u32, possible: possible as u32 });
@@ -87,7 +87,7 @@ impl MetaState {
         Ok(())
     }
 
-    /// Nobody has too much to do. The meta group is small, and everybody follows it.
+    /// Enforces the limit on concurrent moves per node. The meta group is exempt: it is small, and every node replicates it.
     fn check_moves(
         &self,
         descriptor: &GroupDescriptor,
@@ -98,13 +98,13 @@ impl MetaState {
             return Ok(());
         }
         let busy = |peer: &PeerId| self.moves_at(*peer) >= MOVES_PER_NODE_MAX && !descriptor.moves(*peer);
-        if descriptor.parts_in(voters, learners).iter().any(busy) {
+        if descriptor.affected_peers(voters, learners).iter().any(busy) {
             return Err(MetaRefusal::NodeBusy);
         }
         Ok(())
     }
 
-    /// Partitions whose change of members `peer` has a part in.
+    /// The number of partitions with a pending membership change that involves `peer`.
     #[must_use]
     pub fn moves_at(&self, peer: PeerId) -> usize {
         self.map.partitions().filter(|group| group.moves(peer)).count()
@@ -113,13 +113,13 @@ impl MetaState {
     fn set_places(&mut self, group: GroupId, voters: &[PeerId], learners: &[PeerId]) {
         let at = self.map.position(group).expect("the group was checked");
         let before = self.map.groups[at].clone();
-        // One that was to go and is wanted after all is still there, with all that it holds.
-        let mut living = |peer: &PeerId| ReplicaPlace {
-            replica: before.living_at(*peer).unwrap_or_else(|| self.mint_replica()),
+        // A retired replica that is wanted again is reused, with all its data.
+        let mut place_on = |peer: &PeerId| ReplicaPlace {
+            replica: before.living_at(*peer).unwrap_or_else(|| self.allocate_replica_id()),
             peer: *peer,
         };
-        let replicas: Vec<_> = voters.iter().map(&mut living).collect();
-        let learners: Vec<_> = learners.iter().map(&mut living).collect();
+        let replicas: Vec<_> = voters.iter().map(&mut place_on).collect();
+        let learners: Vec<_> = learners.iter().map(&mut place_on).collect();
         let new = |places: &[ReplicaPlace], old: &[ReplicaPlace]| {
             let is_new =
                 |place: &&ReplicaPlace| !old.contains(place) || before.changing.contains(&place.replica);
@@ -140,18 +140,18 @@ impl MetaState {
     ) -> Result<(), MetaRefusal> {
         let descriptor = self.descriptor_mut(group)?;
         let desired = descriptor.desired();
-        // A late report is of members that were wanted before: what is on its way stays remembered.
-        let is_so = desired.voters == sorted(voters) && desired.learners == sorted(learners);
-        if is_so && !descriptor.is_settled() {
+        // A stale report describes an earlier desired configuration, and must not clear the pending changes.
+        let is_desired = desired.voters == sorted(voters) && desired.learners == sorted(learners);
+        if is_desired && !descriptor.is_settled() {
             descriptor.retired.clear();
             descriptor.changing.clear();
-            // Who was retired may forget what it holds: by the epoch it tells this map from an older one.
+            // Retired replicas may now be deleted. The epoch lets their nodes tell this map from an older one.
             self.map.epoch += 1;
         }
         Ok(())
     }
 
-    /// Repeating it changes nothing: the replica is not there any more.
+    /// Idempotent: once replaced, the replica is no longer among the desired ones.
     pub(super) fn replace_replica(&mut self, group: GroupId, gone: ReplicaId) -> Result<(), MetaRefusal> {
         let replica = ReplicaId(self.next_replica);
         let descriptor = self.descriptor_mut(group)?;

@@ -34,7 +34,7 @@ fn a_wiped_node_becomes_a_new_peer_with_new_replicas_in_the_old_places() {
         for (was, is) in old.replicas.iter().zip(&new.replicas) {
             if was.peer == PeerId(2) {
                 assert_eq!(is.peer, PeerId(4));
-                assert!(is.replica.0 >= before.next_replica, "numbers are never given out twice");
+                assert!(is.replica.0 >= before.next_replica, "replica ids are never reused");
             } else {
                 assert_eq!(was, is);
             }
@@ -63,7 +63,7 @@ fn a_replica_out_of_service_gets_a_successor_on_its_node() {
     assert_eq!(
         after.map.groups[4].retired,
         [gone],
-        "the group counts on the old one until it has let go of it"
+        "the group counts on the old one until it has removed it"
     );
     assert_eq!(after.check(), Ok(()));
     assert_eq!(after.apply(command), MetaOutcome::Done);
@@ -94,7 +94,7 @@ fn a_node_wiped_twice_leaves_both_predecessors_behind() {
 }
 
 #[test]
-fn what_is_refused_changes_nothing() {
+fn a_refused_command_changes_nothing() {
     let mut state = cluster(3);
     state.apply(replace(2, 20));
     let before = state.clone();
@@ -153,7 +153,7 @@ fn a_new_address_is_a_new_epoch_and_the_same_one_is_not() {
 }
 
 #[test]
-fn a_group_that_let_go_of_a_replica_is_not_reminded_of_it() {
+fn a_retired_replica_is_dropped_once_its_group_has_removed_it() {
     let mut state = cluster(3);
     state.apply(replace(2, 20));
     assert!(!state.map.groups[1].is_settled());
@@ -161,7 +161,7 @@ fn a_group_that_let_go_of_a_replica_is_not_reminded_of_it() {
     assert_eq!(state.map.groups[2].retired.len(), 1, "other groups keep theirs");
     assert_eq!(state.map.epoch, 3);
 
-    // What old logs hold in its place.
+    // The equivalent command in old logs.
     let group = GroupId(2);
     let retired = state.map.groups[2].retired[0].replica;
     let mut members = state.desired(group).expect("it exists").voters;
@@ -194,7 +194,7 @@ fn place(group: u32, voters: &[u64], learners: &[u64]) -> MetaCommand {
     MetaCommand::Place { group: GroupId(group), voters: peers(voters), learners: peers(learners) }
 }
 
-/// The group has taken in what the map wants.
+/// Reports that the group has committed its desired configuration.
 fn settle(state: &mut MetaState, group: u32) {
     let Configuration { voters, learners, .. } = state.desired(GroupId(group)).expect("it exists");
     let settled = MetaCommand::Settled { group: GroupId(group), voters, learners };
@@ -246,9 +246,9 @@ fn an_announced_node_may_come_from_its_address_only() {
 }
 
 #[test]
-fn who_may_stop_voting_follows_from_arithmetic() {
+fn a_voter_may_change_its_role_only_if_enough_nodes_remain() {
     use MetaRefusal::{LastNode, TooFewNodes, UnknownNode};
-    // Nodes, the one concerned, copies the operator is content with, the answer.
+    // Node count, the node to change, `copies_min`, and the expected outcome.
     let cases = [
         (4, 1, 3, None),
         (3, 1, 3, Some(TooFewNodes { left: 2, copies: 3 })),
@@ -310,7 +310,7 @@ fn a_late_report_settles_nothing() {
 }
 
 #[test]
-fn what_is_no_safe_step_is_refused() {
+fn an_unsafe_step_is_refused() {
     use MetaRefusal::{Misplaced, NodeBusy, NotOneStep, TooFewVoters, UnknownGroup};
     let mut state = cluster(3);
     for node in 4..=6 {
@@ -348,7 +348,7 @@ fn what_is_no_safe_step_is_refused() {
 }
 
 #[test]
-fn a_node_is_removed_when_nothing_rests_on_it_and_never_comes_back() {
+fn a_node_is_removed_when_no_group_needs_it_and_never_returns() {
     let mut state = MetaState::genesis(&members(4), 1, 3).expect("a plain cluster");
     let outsider = (1..=4).find(|peer| state.map.groups[1].living_at(PeerId(*peer)).is_none());
     let leaver = outsider.expect("three of four hold it");
@@ -360,7 +360,7 @@ fn a_node_is_removed_when_nothing_rests_on_it_and_never_comes_back() {
     assert_eq!(state.apply(place(0, &others, &[leaver])), MetaOutcome::Done);
     assert_eq!(state.apply(remove()), needed(1), "the meta group may still count on it");
     settle(&mut state, 0);
-    assert_eq!(state.apply(remove()), needed(0), "it shall stay");
+    assert_eq!(state.apply(remove()), needed(0), "the node is not leaving");
     state.apply(assign(leaver as u8, MemberRole::Leaving, 3));
     assert_eq!(state.apply(remove()), MetaOutcome::Done);
     assert_eq!(state.apply(remove()), MetaOutcome::Done, "the answer may have been lost");
@@ -432,7 +432,7 @@ pub(crate) fn commands() -> impl Strategy<Value = MetaCommand> {
 
 proptest! {
     #[test]
-    fn whatever_is_applied_the_state_keeps_its_promises(list in prop::collection::vec(commands(), 0..60)) {
+    fn any_commands_preserve_the_invariants(list in prop::collection::vec(commands(), 0..60)) {
         let mut state = cluster(5);
         let mut ever: BTreeSet<(GroupId, ReplicaId, PeerId)> = BTreeSet::new();
         for command in list {

@@ -50,14 +50,14 @@ fn a_released_program_reads_neither_a_raised_state_nor_the_entries_about_levels(
 }
 
 #[test]
-fn the_level_is_raised_once_all_members_can_do_it() {
+fn the_level_is_raised_once_all_members_support_it() {
     let mut group = cluster();
     let before = group.clone();
     assert_eq!(group.apply(&raise([1, 3])), Some(Err(LevelRefusal::Member(PeerId(2)))));
     assert_eq!(group, before);
     assert_eq!(group.apply(&raise(1..=3)), Some(Ok(MetaOutcome::Done)));
     assert_eq!(group.level(), SECOND);
-    assert_eq!(group.apply(&raise([])), Some(Ok(MetaOutcome::Done)), "it is so, since an earlier entry");
+    assert_eq!(group.apply(&raise([])), Some(Ok(MetaOutcome::Done)), "an earlier entry has raised it");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_node_that_joined_meanwhile_holds_the_level_down() {
 }
 
 #[test]
-fn a_node_that_was_replaced_counts_until_the_group_has_let_go_of_it() {
+fn a_replaced_node_counts_until_the_group_has_removed_it() {
     let mut group = cluster();
     assert!(matches!(group.apply(&replace(2).encode()), Some(Ok(MetaOutcome::Member(PeerId(4))))));
     assert_eq!(group.apply(&raise([1, 3, 4])), Some(Err(LevelRefusal::Member(PeerId(2)))));
@@ -85,7 +85,7 @@ fn a_node_that_was_replaced_counts_until_the_group_has_let_go_of_it() {
 }
 
 #[test]
-fn nobody_is_let_in_below_the_level() {
+fn no_node_is_admitted_below_the_level() {
     let mut group = cluster();
     assert_eq!(group.apply(&admit(add("early"))), None, "a member that knows the first level ignores it");
     assert!(group.apply(&raise(1..=3)).is_some_and(|answer| answer.is_ok()));
@@ -100,13 +100,13 @@ fn nobody_is_let_in_below_the_level() {
 }
 
 #[test]
-fn what_is_not_well_formed_is_no_entry() {
+fn malformed_entries_are_rejected() {
     let mut group = cluster();
     let entry = raise(1..=3);
     for length in 0..entry.len() {
         assert_eq!(group.apply(&entry[..length]), None);
     }
-    // Behind the version and the command's number stands the level.
+    // The level follows the version byte and the variant index.
     let unknown = [&entry[..2], &[SECOND.number() as u8 + 1], &entry[3..]].concat();
     assert_eq!(group.apply(&unknown), None);
     assert_eq!(group.apply(&admit(MetaCommand::RemoveNode { peer: PeerId(1) })), None);

@@ -1,4 +1,4 @@
-//! Placement of the further databases. They come and go, so it begins with the map and not with the ring: a new database moves no other.
+//! Placement of the further databases. It starts from the map and not from the ring, so that creating a database moves no other.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -12,7 +12,7 @@ use crate::{
 };
 use kotoba_consensus::raft::{GroupId, PeerId};
 
-/// For each node: its replicas of partitions, and those in which it comes first.
+/// For each node: its number of partition replicas, and the number for which it is the preferred leader.
 struct Loads(BTreeMap<PeerId, (usize, usize)>);
 
 impl Loads {
@@ -28,7 +28,7 @@ impl Loads {
         }
     }
 
-    /// Ties are broken by id, so the same nodes meet again (copysets): each has few peers, and its messages to them form larger batches.
+    /// Ties are broken by id, so the same nodes are grouped again (copysets): each has few peers, and sends them larger batches.
     fn lightest_first(&self) -> Vec<PeerId> {
         let mut peers = Vec::from_iter(self.0.keys().copied());
         peers.sort_by_key(|peer| self.0[peer].0);
@@ -85,7 +85,7 @@ impl Plan<'_> {
         targets
     }
 
-    /// Read replicas go to the nodes that only learn, and then to others. Rendezvous hashing keeps a database's together and in place.
+    /// Read replicas go to learner nodes first, then to others. Rendezvous hashing keeps those of one database together and stable.
     pub(super) fn secondary_targets(&self, directory: &Directory) -> BTreeMap<GroupId, Vec<PeerId>> {
         let target = |group: &GroupDescriptor| {
             let id = directory.owner(LayoutId::of(group.group));
@@ -129,9 +129,9 @@ impl Plan<'_> {
             (|peer| loads.0[&peer].0, |peer| self.state.zones.get(&self.state.members[&peer].node));
         let is_better = |&(donor, recipient): &(PeerId, PeerId)| {
             let staying = voters.iter().filter(|peer| **peer != donor);
-            let crowd =
+            let zone_load =
                 |of| staying.clone().filter(|peer| zone(of).is_some() && zone(**peer) == zone(of)).count();
-            load(donor) > load(recipient) + (load(recipient) / 8).max(1) && crowd(recipient) <= crowd(donor)
+            load(donor) > load(recipient) + (load(recipient) / 8).max(1) && zone_load(recipient) <= zone_load(donor)
         };
         let recipients = loads.0.keys().filter(|peer| !voters.contains(peer) && !self.absent.contains(peer));
         let moves = recipients.flat_map(|recipient| voters.iter().map(|donor| (*donor, *recipient)));

@@ -12,7 +12,7 @@ use crate::{
 };
 use kotoba_consensus::raft::{Configuration, ReplicaId};
 
-/// A cluster whose groups do what the map wants, one committed step after the other.
+/// A model cluster whose groups converge on the map, one committed step at a time.
 #[derive(Clone, Debug)]
 struct Cluster {
     state: MetaState,
@@ -46,7 +46,7 @@ impl Cluster {
 
     fn apply(&mut self, command: MetaCommand) -> MetaOutcome {
         let outcome = self.state.apply_with_absent(command, &self.absent);
-        // A node keeps a replica for as long as the map says that it lives there.
+        // A node keeps a replica for as long as the map places it there.
         let lives =
             |replica: &ReplicaId| self.state.map.groups.iter().any(|group| group.peer_of(*replica).is_some());
         self.copies.retain(lives);
@@ -58,14 +58,14 @@ impl Cluster {
         self.state.add_node(&node_id, address, incarnation, Kind::TieBreaker).ok()
     }
 
-    /// Voters and witnesses, which all partitions have alike when they have come to rest.
-    fn shape_at_rest(&mut self) -> (usize, usize) {
-        self.run_to_rest();
-        self.check_rest();
+    /// Runs to convergence, and returns the numbers of voters and witnesses, which are then equal in all partitions.
+    fn converged_shape(&mut self) -> (usize, usize) {
+        self.run_to_convergence();
+        self.check_converged();
         (self.groups[1].voters.len(), self.groups[1].witnesses.len())
     }
 
-    /// The leader of the meta group proposes what the plan says.
+    /// The meta group's leader proposes the plan's commands.
     fn propose(&mut self) -> usize {
         let commands = Plan::at_level(&self.state, &self.absent, self.level).next_commands();
         for command in &commands {
@@ -79,7 +79,7 @@ impl Cluster {
     fn step(&mut self, group: usize) -> bool {
         let descriptor = &self.state.map.groups[group];
         let (desired, current) = (descriptor.desired(), &mut self.groups[group]);
-        // Learners receive the data of whoever leads.
+        // Learners catch up from the leader.
         let lives =
             |member: ReplicaId| descriptor.peer_of(member).is_some_and(|peer| !self.dead.contains(&peer));
         let change = next_step_by_map(current, &desired, |replica| self.copies.contains(&replica), lives);
@@ -96,7 +96,7 @@ impl Cluster {
         self.state.map.groups[group].is_settled() && !before
     }
 
-    fn run_to_rest(&mut self) {
+    fn run_to_convergence(&mut self) {
         for _ in 0..10_000 {
             let steps = (0..self.groups.len()).filter(|group| self.step(*group)).count();
             self.check();
@@ -104,10 +104,10 @@ impl Cluster {
                 return;
             }
         }
-        panic!("it never comes to rest: {:?}", self.state);
+        panic!("the plan does not converge: {:?}", self.state);
     }
 
-    /// Who votes holds the data, and lives where others look for it.
+    /// Checks that every voter holds the data, and is where the map says.
     fn check(&self) {
         assert_eq!(self.state.check(), Ok(()));
         for (group, configuration) in self.state.map.groups.iter().zip(&self.groups) {
@@ -123,12 +123,12 @@ impl Cluster {
             }
         }
         for peer in self.state.active().map(|(peer, _)| peer) {
-            assert!(self.state.moves_at(peer) <= MOVES_PER_NODE_MAX, "{peer} has too much to do");
+            assert!(self.state.moves_at(peer) <= MOVES_PER_NODE_MAX, "{peer} has too many moves");
         }
     }
 
-    /// Every partition is where it should be, with as many copies as there can be.
-    fn check_rest(&self) {
+    /// Checks that every partition has reached its target placement, with as many copies as possible.
+    fn check_converged(&self) {
         let voting: BTreeSet<_> = self.state.voting().map(|(peer, _)| peer).collect();
         let copies = voting.len().min(self.state.replication_factor as usize);
         let learning = self.state.active().filter(|(_, member)| member.role == MemberRole::Learner).count();
@@ -150,7 +150,7 @@ impl Cluster {
         assert!(outstanding.values().all(|rest| *rest == Outstanding::default()), "{outstanding:?}");
         assert!(
             self.state.active().all(|(_, member)| member.role != MemberRole::Leaving),
-            "who leaves is gone"
+            "leaving nodes are removed"
         );
     }
 
@@ -161,7 +161,7 @@ impl Cluster {
                 zone: zone.into(),
             });
         }
-        self.run_to_rest();
+        self.run_to_convergence();
     }
 
     fn lose(&mut self, peer: PeerId) {
@@ -172,8 +172,8 @@ impl Cluster {
     fn bring_all_back(&mut self) {
         self.dead.clear();
         self.absent.clear();
-        self.run_to_rest();
-        self.check_rest();
+        self.run_to_convergence();
+        self.check_converged();
     }
 
     fn loads(&self) -> Vec<usize> {
@@ -188,7 +188,7 @@ fn a_cluster_at_genesis_is_balanced() {
     for nodes in [1, 2, 3, 5, 9] {
         let cluster = Cluster::new(nodes, 64, 3);
         assert_eq!(Plan::of(&cluster.state).next_commands(), []);
-        cluster.check_rest();
+        cluster.check_converged();
     }
 }
 
@@ -198,8 +198,8 @@ fn a_newcomer_takes_its_share_and_nothing_else_moves() {
     cluster.apply(add(4));
     let before = cluster.state.clone();
     let share = Plan::of(&before).outstanding()[&PeerId(4)];
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
         let come = is.replicas.iter().filter(|place| !was.replicas.contains(place));
         assert!(come.clone().count() <= 1 && come.clone().all(|place| place.peer == PeerId(4)), "{is:?}");
@@ -259,7 +259,7 @@ fn the_oracle_leads_no_partition_among_eight_willing_nodes() {
         [(7, 7, new, 7), (8, 8, new, 7), (8, 7, new, 7), (9, 9, old, 9), (9, 9, new, 8)]
     {
         let mut cluster = Cluster::balanced(nodes);
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
         cluster.level = level;
         let is_willing = |peer: PeerId| peer.0 <= willing;
         let mut shares = leaderships(&cluster, is_willing);
@@ -278,8 +278,8 @@ fn a_growing_cluster_keeps_even_shares_and_moves_little_else() {
     for node in 4..=25 {
         let before = cluster.state.clone();
         cluster.apply(add(node));
-        cluster.run_to_rest();
-        cluster.check_rest();
+        cluster.run_to_convergence();
+        cluster.check_converged();
         assert_even(&cluster.loads());
         let mut led = leaderships(&cluster, |_| true);
         led.sort_unstable();
@@ -309,11 +309,11 @@ fn shares_are_even_within_zones_and_among_the_nodes_that_want_to_lead() {
 #[test]
 fn an_absence_from_a_balanced_cluster_moves_no_other_replica() {
     let mut cluster = Cluster::balanced(9);
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     let (before, loads) = (cluster.state.clone(), cluster.loads());
     assert_ne!(loads, Cluster::new(9, 64, 3).loads());
     cluster.lose(PeerId(1));
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     for (was, is) in before.map.partitions().zip(cluster.state.map.partitions()) {
         assert!(was.replicas.iter().all(|place| is.replicas.contains(place) != (place.peer == PeerId(1))));
     }
@@ -327,29 +327,29 @@ fn a_drained_node_stays_and_one_that_leaves_is_gone() {
     cluster.apply(assign(2, MemberRole::Drained, 3));
     let held = cluster.loads()[1];
     assert_eq!(Plan::of(&cluster.state).outstanding()[&PeerId(2)].to_give as usize, held);
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     assert_eq!((cluster.loads()[1], cluster.state.active().count()), (0, 4));
     assert!(cluster.groups[0].learners.len() == 1, "it follows the meta group");
     cluster.apply(assign(2, MemberRole::Leaving, 3));
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     assert_eq!((cluster.state.active().count(), cluster.groups[0].learners.len()), (3, 0));
 }
 
 #[test]
-fn one_that_learns_keeps_its_copies_and_gets_the_others() {
+fn a_new_learner_keeps_its_copies_and_gets_the_others() {
     let mut cluster = Cluster::new(4, 16, 3);
     let held: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
     cluster.apply(assign(1, MemberRole::Learner, 3));
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     assert_eq!(cluster.loads(), [16, 16, 16, 16]);
     let now: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
     assert!(held.iter().all(|replica| now.contains(replica)), "what it held was not copied again");
     cluster.apply(assign(1, MemberRole::Voter, 3));
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     let voters: Vec<_> = cluster.state.map.replicas_of(PeerId(1)).collect();
     assert!(voters.iter().all(|replica| now.contains(replica)), "it votes with the copies it has");
 }
@@ -359,17 +359,17 @@ fn three_nodes_are_replaced_one_by_one() {
     let mut cluster = Cluster::new(3, 16, 3);
     for node in 1..=3 {
         cluster.apply(add(node + 3));
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
         assert_eq!(cluster.apply(assign(node, MemberRole::Leaving, 3)), MetaOutcome::Done);
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
     }
-    cluster.check_rest();
+    cluster.check_converged();
     let names: Vec<_> = cluster.state.active().map(|(_, member)| member.node.clone()).collect();
     assert_eq!(names, (4..=6).map(|node| NodeId(format!("node-{node}"))).collect::<Vec<_>>());
 }
 
 #[test]
-fn a_node_that_dies_before_anything_has_arrived_is_let_go_again() {
+fn a_node_that_dies_before_it_has_data_can_be_removed() {
     for spare in [false, true] {
         let mut cluster = Cluster::new(3, 16, 3);
         let voters = |cluster: &Cluster| {
@@ -378,14 +378,14 @@ fn a_node_that_dies_before_anything_has_arrived_is_let_go_again() {
         let genesis = voters(&cluster);
         cluster.apply(add(4));
         cluster.dead.insert(PeerId(4));
-        cluster.run_to_rest();
-        assert_eq!(cluster.state.moves_at(PeerId(4)), MOVES_PER_NODE_MAX, "it holds up what shall go to it");
+        cluster.run_to_convergence();
+        assert_eq!(cluster.state.moves_at(PeerId(4)), MOVES_PER_NODE_MAX, "it blocks the moves to it");
         if spare {
             cluster.apply(add(5));
         }
         assert_eq!(cluster.apply(assign(4, MemberRole::Leaving, 3)), MetaOutcome::Done);
-        cluster.run_to_rest();
-        cluster.check_rest();
+        cluster.run_to_convergence();
+        cluster.check_converged();
         assert!(cluster.state.active().all(|(peer, _)| peer != PeerId(4)));
         assert_eq!(voters(&cluster) == genesis, !spare, "where nobody else takes over, all stays as it was");
     }
@@ -397,13 +397,13 @@ fn a_cluster_of_one_grows_and_shrinks() {
     for node in 2..=5 {
         cluster.apply(add(node));
     }
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     for node in 1..=4 {
         assert_eq!(cluster.apply(assign(node, MemberRole::Leaving, 1)), MetaOutcome::Done);
     }
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     assert_eq!(cluster.loads(), vec![8]);
 }
 
@@ -412,7 +412,7 @@ fn a_tie_breaker_votes_while_there_are_two_copies() {
     let mut cluster = Cluster::new(2, 8, 3);
     let first = cluster.add_tie_breaker(7).expect("a new name");
     cluster.add_tie_breaker(8);
-    assert_eq!(cluster.shape_at_rest(), (3, 1));
+    assert_eq!(cluster.converged_shape(), (3, 1));
     assert_eq!(cluster.loads(), [8, 8, 8, 0]);
     assert_eq!((cluster.groups[0].voters.len(), cluster.groups[0].witnesses.len()), (3, 0));
     assert_ne!(cluster.apply(assign(7, MemberRole::Learner, 1)), MetaOutcome::Done);
@@ -425,7 +425,7 @@ fn a_tie_breaker_votes_while_there_are_two_copies() {
         (assign(2, MemberRole::Leaving, 1), (1, 0)),
     ] {
         assert!(!matches!(cluster.apply(command), MetaOutcome::Refused(_)));
-        assert_eq!(cluster.shape_at_rest(), shape);
+        assert_eq!(cluster.converged_shape(), shape);
     }
     assert_ne!(cluster.apply(assign(3, MemberRole::Leaving, 1)), MetaOutcome::Done, "the last copy stays");
 }
@@ -459,10 +459,9 @@ fn events() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever operators want, and however far the groups have come when they want something else:
-    /// whoever votes has the data, and in the end everything is where it should be.
+    /// Under any sequence of operator commands, issued at any stage of earlier moves, every voter has the data and placement converges.
     #[test]
-    fn operators_lose_nothing(nodes in 1_u8..6, factor in 1_u32..4, list in prop::collection::vec(events(), 0..120)) {
+    fn operator_commands_lose_no_data(nodes in 1_u8..6, factor in 1_u32..4, list in prop::collection::vec(events(), 0..120)) {
         let mut cluster = Cluster::new(nodes, 6, factor);
         for event in list {
             match event {
@@ -474,7 +473,7 @@ proptest! {
             }
             cluster.check();
         }
-        // Operators let the dead go. Those that may not go are brought back.
+        // Operators remove the dead nodes. Those that cannot be removed are restarted.
         for peer in core::mem::take(&mut cluster.dead) {
             let Some(member) = cluster.state.members.get(&peer) else { continue };
             let (node_id, role) = (member.node.clone(), MemberRole::Leaving);
@@ -483,8 +482,8 @@ proptest! {
                 cluster.dead.insert(peer);
             }
         }
-        cluster.run_to_rest();
-        cluster.check_rest();
+        cluster.run_to_convergence();
+        cluster.check_converged();
     }
 }
 
@@ -505,12 +504,12 @@ fn copies_are_spread_over_zones_as_evenly_as_there_are_nodes() {
         let node_id = NodeId(format!("node-{number}"));
         cluster.apply(MetaCommand::AssignZone { node_id, zone: zone.into() });
     }
-    cluster.run_to_rest();
-    cluster.check_rest();
+    cluster.run_to_convergence();
+    cluster.check_converged();
     assert_eq!(spread(&cluster), 32);
     // One zone fewer than copies: two in one of them.
     cluster.apply(assign(5, MemberRole::Drained, 3));
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     assert_eq!(spread(&cluster), 0);
     let two_and_one = |group: &GroupDescriptor| {
         let a = group.replicas.iter().filter(|place| zone_of(place.peer) == "a").count();
@@ -536,7 +535,7 @@ fn an_absent_node_is_replaced_where_factor_and_zones_allow() {
         cluster.assign_zones(zones);
         let (before, loads) = (cluster.state.clone(), cluster.loads());
         cluster.lose(PeerId(1));
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
         let expected = (if is_replaced { 0 } else { loads[0] }, meta_voters);
         assert_eq!(
             (cluster.loads()[0], cluster.groups[0].voters.len()),
@@ -556,12 +555,12 @@ fn an_absent_node_is_replaced_where_factor_and_zones_allow() {
 fn an_absent_node_counts_as_no_copy_when_another_leaves() {
     let mut cluster = Cluster::new(4, 8, 3);
     cluster.lose(PeerId(1));
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     assert_ne!(cluster.apply(assign(2, MemberRole::Leaving, 3)), MetaOutcome::Done);
     assert_ne!(cluster.apply(assign(2, MemberRole::Leaving, 2)), MetaOutcome::Done);
     assert_eq!(cluster.apply(assign(1, MemberRole::Leaving, 3)), MetaOutcome::Done);
     assert_eq!(cluster.apply(assign(2, MemberRole::Leaving, 2)), MetaOutcome::Done);
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     assert_eq!(cluster.loads(), [8, 8]);
 }
 
@@ -570,7 +569,7 @@ fn an_absence_during_a_drain_costs_no_copy() {
     let mut cluster = Cluster::new(4, 8, 3);
     cluster.apply(assign(2, MemberRole::Drained, 3));
     cluster.lose(PeerId(1));
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     assert!(cluster.groups.iter().all(|group| group.voters.len() == 3));
     cluster.bring_all_back();
 }
@@ -579,18 +578,18 @@ fn an_absence_during_a_drain_costs_no_copy() {
 fn a_spare_takes_over_from_an_absent_tie_breaker() {
     let mut cluster = Cluster::new(2, 8, 2);
     let first = cluster.add_tie_breaker(7).expect("a new name");
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     cluster.lose(first);
     assert_eq!(cluster.propose(), 0);
     cluster.add_tie_breaker(8);
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     assert_eq!(cluster.loads(), [8, 8, 0, 8]);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Members go and return in the middle of moves.
+    /// Members become absent and return in the middle of moves.
     #[test]
     fn absence_costs_no_copy_and_uses_the_zones_that_are_left(
         zones in "[a-d]{3,8}",
@@ -611,7 +610,7 @@ proptest! {
             cluster.check();
             prop_assert!(cluster.groups[1..].iter().all(|group| group.voters.len() >= factor as usize));
         }
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
         let count = |peers: Vec<PeerId>| {
             peers.iter().map(|peer| zones.as_bytes()[peer.0 as usize - 1]).collect::<BTreeSet<_>>().len()
         };
@@ -625,7 +624,7 @@ proptest! {
     }
 
     #[test]
-    fn operators_and_absences_together_come_to_rest(
+    fn operator_commands_and_absences_together_converge(
         nodes in 1_u8..6,
         factor in 1_u32..4,
         list in prop::collection::vec(events(), 0..120),
@@ -641,7 +640,7 @@ proptest! {
             }
             cluster.check();
         }
-        cluster.run_to_rest();
+        cluster.run_to_convergence();
         cluster.bring_all_back();
     }
 }
@@ -651,7 +650,7 @@ fn a_rebuild_waits_for_the_disks_that_lack_room() {
     use crate::capacity::Capacity;
 
     let mut cluster = Cluster::balanced(5);
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     let peers = Vec::from_iter(cluster.state.active().map(|(peer, _)| peer));
     cluster.absent.insert(peers[4]);
     let plan = Plan::at_level(&cluster.state, &cluster.absent, cluster.level);
@@ -675,7 +674,7 @@ fn a_move_is_not_redirected_to_a_disk_that_lacks_room() {
     use crate::capacity::Capacity;
 
     let mut cluster = Cluster::balanced(5);
-    cluster.run_to_rest();
+    cluster.run_to_convergence();
     let peers = Vec::from_iter(cluster.state.active().map(|(peer, _)| peer));
     cluster.absent.insert(peers[4]);
     cluster.propose();

@@ -29,7 +29,7 @@ fn golden_partitions_of_keys_never_change() {
 
 #[test]
 fn golden_points_of_the_ring_never_change() {
-    let found: Vec<_> = points_of(&"node-1".into(), 3).map(|point| format!("{:016x}", point.place)).collect();
+    let found: Vec<_> = points_of(&"node-1".into(), 3).map(|point| format!("{:016x}", point.position)).collect();
     assert_eq!(found, ["fcc4f84da3de76a4", "d6b0f26fac7b272c", "6030c9d9e7885112"]);
 }
 
@@ -83,7 +83,7 @@ fn weight_attracts_keys() {
 }
 
 #[test]
-fn what_cannot_stand_on_the_ring_is_refused_and_changes_nothing() {
+fn an_invalid_node_is_refused_and_changes_nothing() {
     let mut ring = ring_of(2);
     let before = ring.clone();
     let cases = [
@@ -109,11 +109,11 @@ fn a_ring_has_a_bounded_number_of_nodes() {
     assert_eq!(ring.add("one-more".into(), 1), Err(RingError::Full));
 }
 
-/// The ring as one would explain it: sort all virtual nodes by their distance from the key.
+/// A naive reference implementation: sorts all virtual nodes by their distance from the key.
 fn naive_nodes_for_key(ring: &HashRing, key: &[u8], count: usize) -> Vec<NodeId> {
     let start = xxh3_64_with_seed(key, KEY_SEED);
     let mut points: Vec<_> = ring.nodes().flat_map(|(node, weight)| points_of(node, weight)).collect();
-    points.sort_by_key(|point| (point.place.wrapping_sub(start), point.node.clone()));
+    points.sort_by_key(|point| (point.position.wrapping_sub(start), point.node.clone()));
     let mut nodes = Vec::new();
     for point in points {
         if !nodes.contains(&point.node) {

@@ -12,7 +12,7 @@ fn configuration(voters: &[u64], learners: &[u64]) -> Configuration {
     Configuration { voters: ids(voters), learners: ids(learners), ..Configuration::default() }
 }
 
-/// What the core does with a committed step.
+/// Applies a committed step as the core would.
 pub(crate) fn take(configuration: &mut Configuration, change: ConfigurationChange) {
     let insert = |list: &mut Vec<ReplicaId>, replica| {
         assert!(!list.contains(&replica), "{replica} is there already");
@@ -38,7 +38,7 @@ pub(crate) fn take(configuration: &mut Configuration, change: ConfigurationChang
         }
         ConfigurationChange::SetMembers { mut voters, mut learners } => {
             let known = |replica: &ReplicaId| configuration.is_member(*replica);
-            assert!(voters.iter().chain(&learners).all(known), "nobody votes before it has learnt");
+            assert!(voters.iter().chain(&learners).all(known), "a new voter was a learner first");
             voters.sort_unstable();
             learners.sort_unstable();
             (configuration.voters, configuration.learners) = (voters, learners);
@@ -123,7 +123,7 @@ fn votes_move_in_one_step_and_the_dead_lose_theirs_first() {
 
 proptest! {
     #[test]
-    fn steps_always_arrive(
+    fn steps_always_converge(
         voters in prop::collection::btree_set(0_u64..12, 1..6),
         learners in prop::collection::btree_set(12_u64..20, 0..4),
         desired in prop::collection::btree_set(0_u64..24, 1..6),
@@ -135,7 +135,7 @@ proptest! {
         let mut current = configuration(&list(&voters), &list(&learners));
         let learning: Vec<_> = learning.difference(&desired).copied().collect();
         let mut desired = configuration(&list(&desired), &learning);
-        // A replica is a witness for ever, or never.
+        // A replica never changes between witness and full replica.
         for members in [&mut current, &mut desired] {
             members.lone_copy = lone_copy;
             members.witnesses = members.members().into_iter().filter(|id| witnesses.contains(&id.0)).collect();

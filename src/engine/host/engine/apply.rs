@@ -6,20 +6,20 @@ use core::mem;
 use kotoba_consensus::raft::{GroupId, Index, Input, Instant, Now, Position};
 use kotoba_storage::wal::{Entry, EntryKind};
 
-use super::{Engine, Retention, Step, known};
+use super::{Engine, Retention, Step, expect_group};
 use crate::{ApplyCompletion, ApplyMode, ApplyTask, ReplicaError, StateMachine};
 
-/// A batch that an [`ApplyTask`] has, together with the state machine.
+/// A batch that an [`ApplyTask`] is applying. The task owns the state machine meanwhile.
 #[derive(Clone, Debug)]
 pub(super) struct Applying {
     entries: Vec<Entry>,
     bytes: u64,
     began: Instant,
-    /// The machine has no storage of its own.
+    /// The state machine has no storage of its own.
     pub(super) in_memory: bool,
-    /// A compaction that waits for the machine.
+    /// A compaction that is deferred until the task ends.
     pub(super) compaction: Option<Retention>,
-    /// The least index of a snapshot for a follower that waits for it.
+    /// The minimum index of a snapshot that a follower needs, also deferred.
     pub(super) snapshot: Option<Index>,
 }
 
@@ -28,7 +28,7 @@ fn is_command(entry: &Entry) -> bool {
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    /// Applies up to `limit` entries, and returns the core's input and the number of commands; or issues a task for them.
+    /// Applies up to `limit` entries, and returns the core's input and the number of commands. In background mode, issues a task instead.
     pub(crate) fn apply(&mut self, now: Now, id: GroupId, limit: usize) -> Option<(Input, usize)> {
         let group = self.groups.get_mut(&id)?;
         let limit = match self.config.apply_mode {
@@ -86,7 +86,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             self.compact(id, retention);
         }
         if let Some(at_least) = batch.snapshot {
-            self.build(now, id, at_least);
+            self.build_snapshot(now, id, at_least);
         }
     }
 
@@ -98,7 +98,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         replies: Vec<M::Reply>,
     ) -> Input {
         let not_leader = self.not_leader(id);
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let last: Position = entries.last().expect("a batch is not empty").position();
         entries.iter().for_each(|entry| group.changes.applied(entry, not_leader, &mut self.effects));
         let before = mem::replace(&mut group.applied, last);
@@ -109,7 +109,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             self.effects.step(Step::Expire(id));
         }
         let input = self.replicas.applied(id, last.index);
-        self.follow_directives(now);
+        self.run_directives(now);
         self.count_applied(id, bytes);
         input
     }

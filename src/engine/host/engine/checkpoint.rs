@@ -1,7 +1,7 @@
 //! Local snapshots and log compaction.
 //!
-//! The log is compacted only up to a state that survives a crash: the *checkpoint* file of a machine in memory, or the
-//! durable index of a machine with its own storage. A checkpoint is deleted only after its successor is durable.
+//! The log is compacted only up to a durable state: the *checkpoint* file of an in-memory state machine, or the durable index of one
+//! with its own storage. A checkpoint is deleted only after its successor is durable.
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::{mem, time::Duration};
@@ -9,26 +9,26 @@ use core::{mem, time::Duration};
 use kotoba_consensus::raft::{GroupId, Index, Input, Instant, Now, ReplicaId, SnapshotDescriptor};
 use kotoba_storage::wal::DiskError;
 
-use super::{Engine, FileName, FileWriter, Origin, Retention, SnapshotFile, SnapshotJob, known};
+use super::{Engine, FileName, FileWriter, Origin, Retention, SnapshotFile, SnapshotJob, expect_group};
 use crate::{Config, StateMachine};
 
 /// An outdated snapshot is kept for this long after a chunk of it was last sent.
 const SERVE_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// A larger snapshot does not postpone compaction further: repairing an entry rewrites all the log behind it in one batch.
+/// A larger snapshot does not postpone compaction further, because repairing an entry rewrites all later entries in one batch.
 const POSTPONED_BYTES_MAX: u64 = 1 << 30;
 /// A member that was sent a snapshot may lag by this many times its size before another snapshot is cheaper than the log.
 const CATCH_UP_FACTOR: u64 = 4;
-/// After a failed snapshot for a follower, the next waits this many times as long as the attempt took.
+/// After a snapshot for a follower fails, the next attempt waits this many times as long as the failed one took.
 const BACKOFF_FACTOR: u32 = 4;
-/// The attempt may have spanned a stall or a clock jump, and the group may need that follower to commit.
+/// Caps the backoff: the attempt may have spanned a stall or a clock jump, and the group may need that follower to commit.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Snapshots {
     /// The file that a restart would restore.
     pub(super) checkpoint: Option<SnapshotFile>,
-    /// A file that could not be read. If it is the checkpoint it stays until it is replaced: the error may be transient.
+    /// A file that could not be read. If it is the checkpoint, it is kept until it is replaced: the error may be transient.
     unreadable: Option<FileName>,
     /// The file that the core sends to followers, and when it was last used.
     served: Option<(SnapshotFile, Instant)>,
@@ -36,13 +36,13 @@ pub(super) struct Snapshots {
     /// All files that no task is writing.
     pub(super) files: Vec<FileName>,
     files_created: u64,
-    /// Applied since the last compaction began.
+    /// Bytes applied since the last compaction began.
     applied_bytes: u64,
-    /// The log keeps too many segments, and is compacted after the next batch is applied at the latest.
+    /// The group pins too many log segments, and is compacted after the next applied batch at the latest.
     overdue: bool,
     /// No snapshot is written for a follower before this time.
     backoff_until: Instant,
-    /// Members that were sent a snapshot and may not have caught up since, with its size.
+    /// Members that were sent a snapshot and may not have caught up since, with the snapshot's size.
     pub(super) receivers: BTreeMap<ReplicaId, u64>,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Snapshots {
 struct Saving {
     name: FileName,
     retention: Retention,
-    /// Since when the core waits for it, to send it.
+    /// When the core requested this snapshot for a follower.
     requested: Option<Instant>,
 }
 
@@ -65,7 +65,7 @@ impl Snapshots {
         config.compact_after_bytes.max(self.checkpoint.map_or(0, |file| file.bytes.min(POSTPONED_BYTES_MAX)))
     }
 
-    /// The file of a snapshot that is being sent, if it is still there.
+    /// The file of a snapshot that is being sent, if it still exists.
     pub(super) fn serve(&mut self, now: Now, snapshot: &SnapshotDescriptor) -> Option<SnapshotFile> {
         let (file, used) = self.served.as_mut().filter(|(file, _)| file.id == snapshot.id)?;
         *used = now.monotonic;
@@ -74,7 +74,7 @@ impl Snapshots {
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    /// The retention of the settings, raised for members that are catching up after a snapshot.
+    /// The configured retention, raised for members that are catching up after a snapshot.
     pub fn retention(&mut self, id: GroupId) -> Retention {
         let mut keep_bytes = self.config.retain_bytes;
         if let (Some(group), Some(own)) = (self.groups.get_mut(&id), self.replicas.node().replica(id)) {
@@ -90,7 +90,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         Retention { entries: 0, keep_bytes, most_bytes: u64::MAX }
     }
 
-    /// Compacts the log, after writing a checkpoint if the machine needs one.
+    /// Compacts the log, after writing a checkpoint if the state machine needs one.
     pub fn compact(&mut self, id: GroupId, retention: Retention) {
         let Some(group) = self.groups.get_mut(&id).filter(|group| !group.stopped) else { return };
         if let Some(applying) = &mut group.applying {
@@ -120,9 +120,9 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.compact(id, Retention { entries: 0, keep_bytes: 0, most_bytes: u64::MAX });
     }
 
-    /// Compacts the log when enough has been applied.
+    /// Counts applied bytes, and compacts the log when they reach the threshold.
     pub(super) fn count_applied(&mut self, id: GroupId, bytes: u64) {
-        let snapshots = &mut known(&mut self.groups, id).snapshots;
+        let snapshots = &mut expect_group(&mut self.groups, id).snapshots;
         snapshots.applied_bytes += bytes;
         if mem::take(&mut snapshots.overdue) {
             self.compact_all(id);
@@ -132,8 +132,8 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// Compacts a group whose oldest entry keeps far more segments than its own log would fill. Other groups' writes, or
-    /// restarts, would otherwise let the files grow without bound.
+    /// Compacts a group whose oldest entry pins far more segments than its own log would fill. Other groups' writes, or restarts, would
+    /// otherwise let the files grow without bound.
     pub(super) fn release_segments(&mut self, id: GroupId, segments: u32) {
         let kept = self.retention(id).keep_bytes;
         let Some(group) = self.groups.get_mut(&id) else { return };
@@ -151,9 +151,9 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// Freezes the state and has it written, unless that is under way or there is no state yet.
+    /// Takes a snapshot and issues a task that writes it, unless one is being written or nothing is applied yet.
     fn save(&mut self, id: GroupId, retention: Retention) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let can_begin = group.snapshots.saving.is_none() && group.applied.index > Index::ZERO;
         let Some(machine) = group.machine.as_ref().filter(|_| can_begin) else { return };
         let name = group.snapshots.new_name(id, self.effects.origin);
@@ -170,13 +170,13 @@ impl<M: StateMachine, T> Engine<M, T> {
     }
 
     pub(super) fn saved(&mut self, now: Now, id: GroupId, file: Result<SnapshotFile, String>) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let Saving { name, retention, requested } = group.snapshots.saving.take().expect("a save was begun");
         group.snapshots.files.push(name);
         let file = file
             .map_err(|error| self.effects.warn(id, format!("cannot write {}: {error}", name.partial())))
             .ok();
-        // A snapshot that was installed meanwhile is newer, and the log begins there.
+        // A snapshot that was installed meanwhile is newer and remains the checkpoint, because the log starts there.
         let is_newest = |file: &SnapshotFile| {
             group.snapshots.checkpoint.is_none_or(|old| {
                 old.position.index <= file.position.index || mutant!(OldCheckpointReplacesNewer)
@@ -193,17 +193,17 @@ impl<M: StateMachine, T> Engine<M, T> {
         if let Some(since) = requested {
             if file.is_none() {
                 let backoff = now.monotonic.since(since) * BACKOFF_FACTOR;
-                known(&mut self.groups, id).snapshots.backoff_until = now.monotonic
+                expect_group(&mut self.groups, id).snapshots.backoff_until = now.monotonic
                     + if mutant!(SnapshotBackoffUnbounded) { backoff } else { backoff.min(BACKOFF_MAX) };
             }
-            self.offer(now, id, file);
+            self.offer_snapshot(now, id, file);
         }
         self.collect_garbage(id);
     }
 
-    /// The core needs a snapshot for a follower.
-    pub(super) fn build(&mut self, now: Now, id: GroupId, at_least: Index) {
-        let group = known(&mut self.groups, id);
+    /// Provides the snapshot that the core has requested for a follower.
+    pub(super) fn build_snapshot(&mut self, now: Now, id: GroupId, at_least: Index) {
+        let group = expect_group(&mut self.groups, id);
         let is_usable = |file: &SnapshotFile| {
             file.position.index >= at_least && group.snapshots.unreadable != Some(file.name)
         };
@@ -218,26 +218,26 @@ impl<M: StateMachine, T> Engine<M, T> {
         {
             let retention = self.retention(id);
             self.save(id, retention);
-            if let Some(saving) = &mut known(&mut self.groups, id).snapshots.saving {
+            if let Some(saving) = &mut expect_group(&mut self.groups, id).snapshots.saving {
                 saving.requested = Some(now.monotonic);
                 return;
             }
         }
-        self.offer(now, id, checkpoint);
+        self.offer_snapshot(now, id, checkpoint);
         self.collect_garbage(id);
     }
 
-    fn offer(&mut self, now: Now, id: GroupId, file: Option<SnapshotFile>) {
+    fn offer_snapshot(&mut self, now: Now, id: GroupId, file: Option<SnapshotFile>) {
         if let Some(file) = file {
-            known(&mut self.groups, id).snapshots.served = Some((file, now.monotonic));
+            expect_group(&mut self.groups, id).snapshots.served = Some((file, now.monotonic));
         }
         self.effects.input(id, Input::SnapshotBuilt(file.map(|file| file.built())));
     }
 
-    /// A chunk could not be read. A checkpoint is written anew from the live state.
+    /// Handles a failed chunk read. If the file is the checkpoint, a new one is written from the live state.
     pub(super) fn snapshot_unreadable(&mut self, id: GroupId, file: SnapshotFile, error: &DiskError) {
-        let snapshots = &mut known(&mut self.groups, id).snapshots;
-        // A file that was replaced meanwhile may simply be deleted.
+        let snapshots = &mut expect_group(&mut self.groups, id).snapshots;
+        // A file that was replaced meanwhile may have been deleted, which is no error.
         if snapshots.served.take_if(|(served, _)| *served == file).is_none() {
             return;
         }
@@ -250,9 +250,9 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.collect_garbage(id);
     }
 
-    /// Gives up the snapshots that a log which begins at `start` has outdated.
+    /// Releases the served snapshot if it is idle and older than `start`, the new start of the log.
     pub(super) fn release_snapshots(&mut self, now: Now, id: GroupId, start: Index) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         group.snapshots.served.take_if(|(file, used)| {
             file.position.index < start && now.monotonic.since(*used) > SERVE_IDLE_MAX
         });
@@ -261,17 +261,17 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     /// Deletes the files that nothing refers to.
     pub(super) fn collect_garbage(&mut self, id: GroupId) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         // A restart may need the snapshot that a stopped replica was installing.
         if group.stopped {
             return;
         }
         group.received.take_if(|received| self.replicas.transfer(id) != Some(received.transfer));
-        let is_given_up = mutant!(SnapshotDeletedDuringInstall) && self.replicas.is_installing(id);
+        let is_abandoned = mutant!(SnapshotDeletedDuringInstall) && self.replicas.is_installing(id);
         let in_use = [
             group.snapshots.checkpoint.map(|file| file.name),
             group.snapshots.served.map(|(file, _)| file.name),
-            group.received.as_ref().map(|received| received.name).filter(|_| !is_given_up),
+            group.received.as_ref().map(|received| received.name).filter(|_| !is_abandoned),
         ];
         for name in mem::take(&mut group.snapshots.files) {
             if in_use.contains(&Some(name)) {

@@ -1,4 +1,4 @@
-//! What the engine holds of one group besides its replica.
+//! The engine's per-group state outside the Raft core.
 
 use alloc::{boxed::Box, vec::Vec};
 
@@ -13,12 +13,12 @@ use crate::{StateMachine, pacing::BatchSize};
 /// The state machine, requests and snapshots of one replica.
 #[derive(Clone, Debug)]
 pub struct Group<M: StateMachine, T> {
-    /// `None` for a witness, and while a task has it.
+    /// `None` for a witness, and while a task owns the state machine.
     pub(super) machine: Option<M>,
     pub(super) witness: bool,
     /// No pending request can succeed any more.
     pub(super) failed: bool,
-    /// Its replica was taken out of the core.
+    /// The replica was removed from the core.
     pub(super) stopped: bool,
     pub(super) applied: Position,
     pub(super) applying: Option<Applying>,
@@ -27,7 +27,7 @@ pub struct Group<M: StateMachine, T> {
     pub(super) changes: Changes<T>,
     pub(super) snapshots: Snapshots,
     pub(super) received: Option<Box<Received>>,
-    /// The replicas heard of, oldest first, if routes follow from their ids.
+    /// The known replicas, oldest first, if routes are derived from replica ids.
     pub(super) learned_routes: Option<Vec<ReplicaId>>,
 }
 

@@ -1,6 +1,6 @@
 //! Starting and removing groups.
 //!
-//! A removal first stores a [tombstone](Tombstone). So a restart finishes it, and the replica never begins again without its votes.
+//! A removal first stores a [tombstone](Tombstone), so that a restart finishes it and the replica never restarts without its votes.
 
 use alloc::{
     boxed::Box,
@@ -26,7 +26,7 @@ const BUSY: StartError = StartError::Config(
     "the group is being added or removed; wait for its event, and restart after a failure",
 );
 
-/// The groups that do not run.
+/// The groups that are not running: stored, starting, being removed or removed.
 #[derive(Clone, Debug)]
 pub(super) struct Registry<M> {
     /// Logs whose replica was not started, with the entries to repair.
@@ -34,13 +34,13 @@ pub(super) struct Registry<M> {
     /// The snapshot files of such groups.
     pub(super) files: BTreeMap<GroupId, Vec<FileName>>,
     pub(super) tombstones: BTreeSet<Tombstone>,
-    /// Lost bytes of the log, which may have held any group.
+    /// Lost log records, which may have belonged to any group.
     pub(super) damage: Option<Damage>,
-    /// Groups that were removed since the start, so that no damage can hide anything of them.
+    /// Groups that were removed since this start, so `damage` cannot hide any state of theirs.
     pub(super) cleared: BTreeSet<GroupId>,
-    /// The log does not store replica ids. These are the ones that starts have given, successful or not.
+    /// The replica ids passed to attempted starts, successful or not. The log does not store replica ids.
     pub(super) owners: BTreeMap<GroupId, ReplicaId>,
-    /// With the first state of those that are new.
+    /// Groups that are starting, with the initial state of new ones.
     pub(super) starting: BTreeMap<GroupId, (GroupConfig<M>, Option<Restored>)>,
     pub(super) removals: BTreeMap<GroupId, (Tombstone, Phase)>,
     pub(super) is_shut_down: bool,
@@ -61,7 +61,7 @@ impl<M: StateMachine> Registry<M> {
             && !mutant!(RemovedReplicaRestarts)
     }
 
-    /// Whether anything outside the log tells of an earlier life.
+    /// Whether a snapshot file or the state machine's storage shows that the group has run here before.
     pub(super) fn has_state(&self, group: &GroupConfig<M>) -> bool {
         group.machine.as_ref().and_then(M::durable_index) > Some(Index::ZERO)
             || self.files.contains_key(&group.group)
@@ -115,7 +115,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         Ok(())
     }
 
-    /// A new group's first state is durable.
+    /// Starts a new group once its initial state is durable.
     pub(super) fn created(&mut self, now: Now, id: GroupId) {
         let Some((group, Some(first))) = self.registry.starting.remove(&id) else { return };
         let (applied, members) = (first.start.position, first.start.configuration.members());
@@ -125,7 +125,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.effects.event(Event::GroupAdded(id));
     }
 
-    /// A stored group's state is restored.
+    /// Starts a stored group once the task that restores its state machine has ended.
     pub(super) fn state_recovered(
         &mut self,
         now: Now,
@@ -211,7 +211,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     ) -> Result<(), StartError> {
         let tombstone = Tombstone { group: id, replica };
         self.registry.check_idle(id)?;
-        // Whatever is stored now belongs to a successor.
+        // This replica is removed already. Any data of the group now belongs to a successor.
         if self.registry.tombstones.contains(&tombstone) {
             self.effects.event(Event::GroupRemoved(id));
             return Ok(());
@@ -232,7 +232,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         Ok(())
     }
 
-    /// Issues the task of a removal's phase.
+    /// Issues the task for a removal's current phase.
     pub(super) fn advance_removal(&mut self, id: GroupId) {
         match self.registry.removals.get_mut(&id) {
             Some((tombstone, Phase::Tombstone)) => {
@@ -248,7 +248,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// The log holds nothing of the group any more.
+    /// Advances a removal once the group is durably removed from the log.
     pub(super) fn log_removed(&mut self, id: GroupId) {
         self.registry.removals.entry(id).and_modify(|(_, phase)| *phase = Phase::Tasks);
         self.advance_removal(id);

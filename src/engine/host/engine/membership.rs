@@ -12,15 +12,15 @@ use kotoba_consensus::{
 };
 use kotoba_storage::wal::{Entry, EntryKind};
 
-use super::{Effects, Engine, STAGED, Staged, Step, known, requests::Appended};
+use super::{Effects, Engine, STAGED, Staged, Step, expect_group, requests::Appended};
 use crate::{Action, RequestError, StateMachine};
 
 #[derive(Clone, Debug)]
 pub(super) struct Changes<T> {
-    /// One that is at or below the applied index waits for the end of its joint configuration.
+    /// Changes that are in the log. One at or below the applied index waits for the group to leave its joint configuration.
     pub(super) appended: Vec<Appended<T>>,
     promotions: Vec<Promotion<T>>,
-    /// The transfer under way, and behind it for a moment one that the core is about to refuse.
+    /// The transfer in progress, briefly followed by one that the core is about to refuse.
     transfers: Vec<T>,
     /// A `Step::Promote` is outstanding.
     scheduled: bool,
@@ -31,7 +31,7 @@ pub(super) struct Changes<T> {
 struct Promotion<T> {
     replica: ReplicaId,
     deadline: Instant,
-    /// It was seen among the members. If it is gone again, somebody has removed it on purpose.
+    /// The replica was seen in the configuration. If it is missing later, it was removed on purpose.
     was_member: bool,
     tag: T,
 }
@@ -63,7 +63,7 @@ impl<T> Default for Changes<T> {
 }
 
 impl<T> Changes<T> {
-    /// Ends the changes that an applied entry completes or replaces.
+    /// Completes the changes that an applied entry finishes, and fails those whose entry it has overwritten.
     #[inline]
     pub(super) fn applied<M: StateMachine>(
         &mut self,
@@ -90,11 +90,11 @@ impl<T> Changes<T> {
         }
     }
 
-    pub(super) fn promotion_appended(&mut self, place: usize) {
-        self.promotions[place].was_member = true;
+    pub(super) fn promotion_appended(&mut self, slot: usize) {
+        self.promotions[slot].was_member = true;
     }
 
-    /// Ends the requests that have no log entry of their own.
+    /// Fails the requests that have no log entry of their own.
     pub(super) fn abandon<M: StateMachine>(&mut self, effects: &mut Effects<M, T>) {
         for tag in self.promotions.drain(..).map(|promotion| promotion.tag).chain(self.transfers.drain(..)) {
             effects.reconfigured(tag, Err(RequestError::Unknown));
@@ -125,13 +125,13 @@ impl<M: StateMachine, T> Engine<M, T> {
             self.effects.reconfigured(tag, Err(RequestError::Unavailable));
             return None;
         }
-        known(&mut self.groups, id).changes.transfers.push(tag);
+        expect_group(&mut self.groups, id).changes.transfers.push(tag);
         Some(NodeInput::Group { group: id, input: Input::TransferLeadership(to) })
     }
 
-    /// Ends the newest transfer. One that the core began by itself has no request.
+    /// Completes the newest transfer request. A transfer that the core started by itself has no request.
     pub(super) fn transfer_ended(&mut self, id: GroupId, result: Result<(), RequestError>) {
-        if let Some(tag) = known(&mut self.groups, id).changes.transfers.pop() {
+        if let Some(tag) = expect_group(&mut self.groups, id).changes.transfers.pop() {
             self.effects.reconfigured(tag, result);
         }
     }
@@ -146,7 +146,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             Some(_) => return self.effects.reconfigured(tag, Err(self.not_leader(id))),
         }
         self.learn_route(id, replica);
-        let changes = &mut known(&mut self.groups, id).changes;
+        let changes = &mut expect_group(&mut self.groups, id).changes;
         let deadline = now.monotonic + self.config.catch_up_timeout;
         changes.promotions.push(Promotion { replica, deadline, was_member: false, tag });
         if !mem::replace(&mut changes.scheduled, true) {
@@ -154,10 +154,10 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// Ends the promotions that are over, and returns the next change that one of the others needs.
+    /// Completes the promotions that have an outcome, and returns the next membership change that one of the others needs.
     pub(super) fn promote(&mut self, now: Now, id: GroupId) -> Option<Input> {
         let own = self.replicas.node().replica(id)?;
-        let changes = &mut known(&mut self.groups, id).changes;
+        let changes = &mut expect_group(&mut self.groups, id).changes;
         for mut promotion in mem::take(&mut changes.promotions) {
             match promotion.outcome(now, own) {
                 Some(result) => self.effects.reconfigured(promotion.tag, result),
@@ -169,15 +169,15 @@ impl<M: StateMachine, T> Engine<M, T> {
             self.effects.timer(now.monotonic + self.config.timing.heartbeat, Step::Promote(id));
         }
         let mut promotions = changes.promotions.iter().enumerate();
-        let (place, change) = promotions.find_map(|(place, it)| Some((place, it.next_change(own)?)))?;
-        self.staged = Staged::Promotion(place);
+        let (slot, change) = promotions.find_map(|(slot, it)| Some((slot, it.next_change(own)?)))?;
+        self.staged = Staged::Promotion(slot);
         Some(Input::Reconfigure { change, payload: STAGED })
     }
 
-    /// A step of a promotion was refused. It is retried, unless it can never succeed.
-    pub(super) fn promotion_refused(&mut self, id: GroupId, place: usize, error: RequestError) {
+    /// Handles a refused step of a promotion. The step is retried, unless it can never succeed.
+    pub(super) fn promotion_refused(&mut self, id: GroupId, slot: usize, error: RequestError) {
         if let RequestError::Membership(ReconfigurationRefusal::Invalid(_)) = error {
-            let promotion = known(&mut self.groups, id).changes.promotions.remove(place);
+            let promotion = expect_group(&mut self.groups, id).changes.promotions.remove(slot);
             self.effects.reconfigured(promotion.tag, Err(error));
         }
     }

@@ -1,11 +1,11 @@
-//! An application's state machines, requests and snapshot files on a [`ReplicaSet`], without a schedule.
+//! An application's state machines, requests and snapshot files on top of a [`ReplicaSet`], independent of any scheduler.
 //!
-//! The engine turns the core's outputs into [`Effect`]s, and leaves it to a scheduler when each [`Step`] and task runs. Every
-//! order is safe. [`Host`](super::Host) runs them first in, first out; the simulator delays and reorders them, and checks
-//! what passes in between. That is why this module is public; its interface is not stable.
+//! The engine turns the core's outputs into [`Effect`]s, and a scheduler decides when each [`Step`] and task runs. Every order is safe.
+//! [`Host`](super::Host) runs them first in, first out; the simulator delays and reorders them, and checks invariants in between. This
+//! module is public only for the simulator; its interface is not stable.
 //!
-//! A scheduler has one role: when a method returns an input, it passes that to [`Engine::handle`] next, and then every
-//! output of [`Engine::next_output`] to [`Engine::process`].
+//! A scheduler must follow one rule: when a method returns an input, pass that to [`Engine::handle`] next, and then every output of
+//! [`Engine::next_output`] to [`Engine::process`].
 
 mod apply;
 mod checkpoint;
@@ -54,9 +54,9 @@ pub use super::{
     },
 };
 
-/// Something that the engine asks of its scheduler.
+/// An output of the engine, for its scheduler to handle.
 pub enum Effect<M: StateMachine, T> {
-    /// Pass this on to the application. It is never a `Send`.
+    /// Pass this action on to the application. It is never a `Send`.
     Action(Action<M, T, PeerId>),
     /// Encode and send a packet.
     Send(Envelope),
@@ -77,13 +77,13 @@ pub enum Step {
     Apply(GroupId),
     /// Report that a received snapshot is stored up to an offset, or could not be.
     ChunksStored(GroupId, Position, u64),
-    /// End the requests that have timed out or cannot succeed any more.
+    /// Fail the requests that have timed out or can no longer succeed.
     Expire(GroupId),
     /// Advance the pending `add_voter` requests.
     Promote(GroupId),
-    /// Try again to remove a group.
+    /// Retry the removal of a group.
     Remove(GroupId),
-    /// Offer again the batch that found the disk full.
+    /// Retry the batch that failed because the disk was full.
     RetryWrite,
 }
 
@@ -93,7 +93,7 @@ enum Staged<T> {
     Nothing,
     Proposal(Vec<T>),
     Change(T),
-    /// A change on behalf of the promotion at this place of the group's list.
+    /// A membership change for the promotion at this index of the group's list.
     Promotion(usize),
 }
 
@@ -108,7 +108,7 @@ pub struct Engine<M: StateMachine, T> {
     effects: Effects<M, T>,
 }
 
-/// The queue of effects, apart from the groups so that both can be borrowed at once.
+/// The effect queue, separate from the groups so that both can be borrowed at once.
 struct Effects<M: StateMachine, T> {
     origin: Origin,
     queue: VecDeque<Effect<M, T>>,
@@ -148,7 +148,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.groups.get(&id).filter(|group| !group.stopped)
     }
 
-    /// A group's state machine, for the simulator's faults.
+    /// A group's state machine, for fault injection by the simulator.
     pub fn machine_mut(&mut self, id: GroupId) -> Option<&mut M> {
         self.groups.get_mut(&id)?.machine.as_mut()
     }
@@ -202,7 +202,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         Some(NodeInput::Group { group, input })
     }
 
-    /// Takes the result of a task. One from an earlier start of the host is ignored.
+    /// Handles the result of a task. A result from an earlier incarnation of the host is ignored.
     pub fn complete(&mut self, now: Now, completion: Completion<M>) {
         if completion.origin != self.effects.origin && !mutant!(StaleTaskCompletionAccepted) {
             return;
@@ -242,7 +242,7 @@ impl<M: StateMachine, T> Engine<M, T> {
                 self.effects.warn(id, alloc::format!("cannot delete {}: {error}", name.complete()));
             }
         }
-        self.follow_directives(now);
+        self.run_directives(now);
     }
 
     /// Gives the core an input.
@@ -265,13 +265,13 @@ impl<M: StateMachine, T> Engine<M, T> {
         match &output {
             NodeOutput::Send { message, .. } => {
                 if let Some((receiver, bytes)) = snapshot_transfer::receiver_and_size(&message.message) {
-                    known(&mut self.groups, message.group).snapshots.receivers.insert(receiver, bytes);
+                    expect_group(&mut self.groups, message.group).snapshots.receivers.insert(receiver, bytes);
                 }
             }
             NodeOutput::Group { group, output: Output::Write(plan) }
                 if mutant!(InstallDeletesCheckpointEarly) && plan.install.is_some() =>
             {
-                known(&mut self.groups, *group).snapshots.checkpoint = None;
+                expect_group(&mut self.groups, *group).snapshots.checkpoint = None;
                 self.collect_garbage(*group);
             }
             NodeOutput::Group { .. } | NodeOutput::Pulse { .. } => {}
@@ -279,10 +279,10 @@ impl<M: StateMachine, T> Engine<M, T> {
         if let Some((id, output)) = self.replicas.process(output) {
             self.on_output(now, id, output);
         }
-        self.follow_directives(now);
+        self.run_directives(now);
     }
 
-    fn follow_directives(&mut self, now: Now) {
+    fn run_directives(&mut self, now: Now) {
         while let Some(directive) = self.replicas.next_directive() {
             match directive {
                 Directive::Send(peer, message, payload) => {
@@ -292,7 +292,7 @@ impl<M: StateMachine, T> Engine<M, T> {
                 Directive::Input(id, input) => self.effects.input(id, input),
                 Directive::Persisted(id, token, result, installed) => {
                     if let Some(position) = installed {
-                        known(&mut self.groups, id).applied = position;
+                        expect_group(&mut self.groups, id).applied = position;
                     }
                     self.effects.step(Step::Persisted(
                         id,
@@ -318,7 +318,7 @@ impl<M: StateMachine, T> Engine<M, T> {
                     self.compact_all(id);
                 }
                 Directive::Purged(id, start) => {
-                    let group = known(&mut self.groups, id);
+                    let group = expect_group(&mut self.groups, id);
                     if group.witness {
                         group.applied = start;
                     }
@@ -342,7 +342,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             Output::ReadReady { read, index } => self.read_confirmed(id, read, index, None),
             Output::ReadInherited { read, index, limbo } => self.read_confirmed(id, read, index, Some(limbo)),
             Output::ReadRefused { read, reason } => self.read_refused(id, read, reason),
-            Output::BuildSnapshot { at_least } => self.build(now, id, at_least),
+            Output::BuildSnapshot { at_least } => self.build_snapshot(now, id, at_least),
             Output::RoleChanged(report) => self.effects.event(Event::Role(id, report)),
             Output::Members(members) => {
                 members.members().into_iter().for_each(|member| self.learn_route(id, member));
@@ -355,17 +355,17 @@ impl<M: StateMachine, T> Engine<M, T> {
                 self.transfer_ended(id, Err(RequestError::Unknown));
             }
             Output::Send(_) | Output::Write(_) | Output::Purge(_) | Output::StoreChunk { .. } => {
-                unreachable!("the replica set takes these")
+                unreachable!("the replica set handles these outputs")
             }
         }
     }
 
-    /// The oldest effect that was not taken yet.
+    /// Pops the oldest pending effect.
     pub fn next_effect(&mut self) -> Option<Effect<M, T>> {
         self.effects.queue.pop_front()
     }
 
-    /// Stops all replicas and ends their requests.
+    /// Stops all replicas and fails their requests.
     pub fn shut_down(&mut self) {
         self.registry.is_shut_down = true;
         self.registry.starting.clear();
@@ -376,24 +376,24 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// Reports that a replica serves no more requests, and ends the pending ones.
+    /// Reports that a replica serves no more requests, and fails the pending ones.
     fn fail(&mut self, id: GroupId, error: ReplicaError) {
-        if !core::mem::replace(&mut known(&mut self.groups, id).failed, true) {
+        if !core::mem::replace(&mut expect_group(&mut self.groups, id).failed, true) {
             self.effects.event(Event::Failed(id, error));
         }
         self.effects.step(Step::Expire(id));
     }
 
-    /// Takes a replica whose state cannot advance out of the core, so that it neither leads nor acknowledges.
+    /// Removes a replica whose state machine cannot advance from the core, so that it neither leads nor acknowledges.
     fn stop(&mut self, id: GroupId, error: ReplicaError) {
-        known(&mut self.groups, id).stopped = true;
+        expect_group(&mut self.groups, id).stopped = true;
         self.replicas.stop(id);
         self.fail(id, error);
     }
 }
 
 /// The group that an output, a step or a task names.
-fn known<G>(groups: &mut BTreeMap<GroupId, G>, id: GroupId) -> &mut G {
+fn expect_group<G>(groups: &mut BTreeMap<GroupId, G>, id: GroupId) -> &mut G {
     groups.get_mut(&id).expect("a group is removed only after its last task")
 }
 

@@ -1,4 +1,4 @@
-//! Starting from what the disks hold.
+//! Startup and crash recovery from the log and the snapshot files.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -29,13 +29,13 @@ pub struct Recovered<M: StateMachine, T, D> {
     pub engine: Engine<M, T>,
     /// Its storage.
     pub storage: Storage<D>,
-    /// What the log holds.
+    /// The recovered log.
     pub log: Recovery,
-    /// What it held before new groups were written, if any were.
+    /// The log as it was before new groups were written, if there were any.
     pub log_before: Option<Recovery>,
 }
 
-/// Opens the disks, and writes the first state of new groups. `first_state` returns it, or `None` if the group must exist.
+/// Opens the disks, and writes the initial state of new groups. `initial_state` returns that state, or `None` if the group must exist.
 ///
 /// # Errors
 /// If the disks fail, or belong to another host.
@@ -44,7 +44,7 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
     peer: PeerId,
     Disks { log, mut snapshots }: Disks<D>,
     groups: &[GroupConfig<M>],
-    first_state: impl Fn(&GroupConfig<M>) -> Option<Restored>,
+    initial_state: impl Fn(&GroupConfig<M>) -> Option<Restored>,
 ) -> Result<Recovered<M, T, D>, StartError> {
     let cluster = config.cluster;
     let (mut writer, mut log, listing) = open_disks(&config, peer, log, &mut snapshots)?;
@@ -67,10 +67,10 @@ pub fn open<M: StateMachine, T, D: AppendDisk>(
         group.danger_discard || has_no_trace(&log, group.group) && !registry.has_state(group)
     });
     let writes: Vec<_> =
-        new.filter_map(|group| Some(GroupWrite::beginning(group.group, &first_state(group)?))).collect();
+        new.filter_map(|group| Some(GroupWrite::beginning(group.group, &initial_state(group)?))).collect();
     let mut log_before = None;
     if !writes.is_empty() {
-        // Reopened, new groups take the same path as restarted ones.
+        // The log is reopened, so that new groups take the same path as restarted ones.
         writer.write(&writes).map_err(StartError::Write)?;
         let disk = writer.close().map_err(StartError::Write)?;
         log_before = Some(log);
@@ -120,7 +120,7 @@ fn log_options(config: &Config, peer: PeerId) -> WalOptions {
     WalOptions { log_id: log_id(config.cluster, peer), segment_bytes, rewrite_bytes_max: segment_bytes / 4 }
 }
 
-/// The id of a peer's log, which records whose it is.
+/// The id of a peer's log, which encodes the cluster and the peer.
 #[must_use]
 pub fn log_id(cluster: ClusterId, peer: PeerId) -> LogId {
     LogId((u128::from(cluster.0) << 64 | u128::from(peer.0)).to_be_bytes())
@@ -135,7 +135,7 @@ fn check_owner(log: LogId, cluster: ClusterId, peer: PeerId) -> Result<(), Start
     }
 }
 
-/// Refuses settings that would make a known member forget what it has stored.
+/// Rejects settings that would make a known member forget what it has stored.
 pub(super) fn check_replica<M>(group: &GroupConfig<M>, log: &RecoveredGroup) -> Result<(), StartError> {
     match configurations(log).find(|members| members.is_member(group.replica)) {
         Some(_) if group.danger_discard => Err(StartError::Config(
@@ -152,7 +152,7 @@ impl<M: StateMachine, T, D: AppendDisk> Recovered<M, T, D> {
     /// Restores a group's state and starts its replica.
     ///
     /// # Errors
-    /// If its data is missing, and those of [`ReplicaSet::recover`].
+    /// If the group's data is missing, and the errors of [`ReplicaSet::recover`].
     pub fn start(&mut self, now: Now, mut group: GroupConfig<M>, seed: u64) -> Result<(), ReplicaError> {
         let (id, engine) = (group.group, &mut self.engine);
         if engine.registry.is_removed(&group) {

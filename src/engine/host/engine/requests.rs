@@ -1,4 +1,4 @@
-//! Proposals and reads, from submission to their one outcome.
+//! Pending proposals and reads. Each is tracked from submission until its single outcome.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::mem;
@@ -10,7 +10,7 @@ use kotoba_consensus::{
 };
 use kotoba_storage::wal::EntryKind;
 
-use super::{Effects, Engine, Group, Staged, Step, known};
+use super::{Effects, Engine, Group, Staged, Step, expect_group};
 use crate::{
     Action, ApplyMode, RequestError, Response, StateMachine,
     replicas::{AppliedWaiters, ProposalQueue},
@@ -21,7 +21,7 @@ const SCANS_PER_TIMEOUT: u32 = 8;
 
 #[derive(Clone, Debug)]
 pub(super) struct Requests<Q, T> {
-    /// With their deadlines.
+    /// Appended proposals, with their deadlines.
     proposals: ProposalQueue<(Instant, T)>,
     /// Reads that wait for their read index.
     unconfirmed: BTreeMap<ReadId, Read<Q, T>>,
@@ -86,7 +86,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         self.node().replica(id).is_some_and(|own| own.role().leader == Some(own.id()))
     }
 
-    /// The input that begins a linearizable read.
+    /// The input that starts a linearizable read.
     pub fn read(
         &mut self,
         now: Now,
@@ -99,7 +99,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             return None;
         }
         let deadline = self.start_timeout(now, id);
-        let requests = &mut known(&mut self.groups, id).requests;
+        let requests = &mut expect_group(&mut self.groups, id).requests;
         requests.reads_begun += 1;
         let read = ReadId(requests.reads_begun);
         requests.unconfirmed.insert(read, Read { query, deadline, tag });
@@ -108,7 +108,7 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     pub(super) fn proposed(&mut self, now: Now, id: GroupId, first: Index, last: Position) {
         let deadline = self.start_timeout(now, id);
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         match mem::replace(&mut self.staged, Staged::Nothing) {
             Staged::Proposal(tags) => {
                 group.requests.proposals.append(
@@ -118,7 +118,7 @@ impl<M: StateMachine, T> Engine<M, T> {
                 );
             }
             Staged::Change(tag) => group.changes.appended.push(Appended { position: last, deadline, tag }),
-            Staged::Promotion(place) => group.changes.promotion_appended(place),
+            Staged::Promotion(slot) => group.changes.promotion_appended(slot),
             Staged::Nothing => {}
         }
     }
@@ -130,14 +130,14 @@ impl<M: StateMachine, T> Engine<M, T> {
                 tags.into_iter().for_each(|tag| self.effects.reply(tag, Err(error)));
             }
             Staged::Change(tag) => self.effects.reconfigured(tag, Err(error)),
-            Staged::Promotion(place) => self.promotion_refused(id, place, error),
+            Staged::Promotion(slot) => self.promotion_refused(id, slot, error),
             Staged::Nothing => {}
         }
     }
 
-    /// A read has its index. Under an inherited lease it must not depend on the entries in `limbo`.
+    /// Handles a confirmed read index. Under an inherited lease, the read must not depend on the entries in `limbo`.
     pub(super) fn read_confirmed(&mut self, id: GroupId, read: ReadId, index: Index, limbo: Option<Limbo>) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let Some(read) = group.requests.unconfirmed.remove(&read) else { return };
         let is_independent = |Limbo { first, last }| {
             self.replicas.log().entries(id, first, last, u64::MAX).is_ok_and(|entries| {
@@ -159,12 +159,12 @@ impl<M: StateMachine, T> Engine<M, T> {
 
     pub(super) fn read_refused(&mut self, id: GroupId, read: ReadId, reason: Refusal) {
         let error = self.error_of(id, reason);
-        if let Some(read) = known(&mut self.groups, id).requests.unconfirmed.remove(&read) {
+        if let Some(read) = expect_group(&mut self.groups, id).requests.unconfirmed.remove(&read) {
             self.effects.reply(read.tag, Err(error));
         }
     }
 
-    /// The refusal that names the current leader.
+    /// A `NotLeader` error that names the current leader.
     pub(super) fn not_leader(&self, id: GroupId) -> RequestError {
         RequestError::NotLeader(self.replicas.node().replica(id).and_then(|replica| replica.role().leader))
     }
@@ -181,7 +181,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// The deadline of a request that begins now. One timer per group serves all requests.
+    /// The deadline of a request that starts now. One timer per group serves all requests.
     fn start_timeout(&mut self, now: Now, id: GroupId) -> Instant {
         let deadline = now.monotonic + self.config.request_timeout;
         self.set_timer(id, deadline);
@@ -189,7 +189,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     }
 
     fn set_timer(&mut self, id: GroupId, at: Instant) {
-        let timer = &mut known(&mut self.groups, id).requests.timer;
+        let timer = &mut expect_group(&mut self.groups, id).requests.timer;
         if timer.is_none() {
             *timer = Some(at);
             self.effects.timer(at, Step::Expire(id));
@@ -202,7 +202,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         let (applied, failed) = (group.applied, group.failed);
         let is_due = |deadline| failed || deadline <= now.monotonic;
         let end = |position: Position, deadline| {
-            // Terms never fall along the log, so an unapplied entry of an earlier term can never be committed.
+            // Terms never decrease along the log, so an unapplied entry of an earlier term can never be committed.
             let is_lost = position.index > applied.index && position.term < applied.term;
             let timed_out = if mutant!(TimedOutProposalRefused) { not_leader } else { RequestError::Unknown };
             if is_lost { Some(not_leader) } else { is_due(deadline).then_some(timed_out) }
@@ -235,7 +235,7 @@ impl<M: StateMachine, T> Group<M, T> {
         !self.requests.proposals.is_empty() || !self.changes.appended.is_empty()
     }
 
-    /// Ends the proposals up to the applied index: with their result, or with `lost` if another entry took their place.
+    /// Completes the proposals up to the applied index: with their result, or with `lost` if their entry was overwritten.
     pub(super) fn answer_proposals(
         &mut self,
         results: impl Iterator<Item = (Position, M::Reply)>,
@@ -253,7 +253,7 @@ impl<M: StateMachine, T> Group<M, T> {
         }
     }
 
-    /// Ends the proposals and membership changes for which `end` returns an error.
+    /// Fails the proposals and membership changes for which `end` returns an error.
     pub(super) fn end_appended(
         &mut self,
         end: impl Fn(Position, Instant) -> Option<RequestError>,

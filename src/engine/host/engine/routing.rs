@@ -9,7 +9,7 @@ use kotoba_consensus::{
 use super::Engine;
 use crate::StateMachine;
 
-/// Beyond this many routes of a group, the oldest one to a non-member is forgotten.
+/// Beyond this many routes in a group, the oldest route to a non-member is evicted.
 const ROUTES_MAX: usize = 2 * MEMBERS_MAX;
 
 impl<M: StateMachine, T> Engine<M, T> {
@@ -23,8 +23,8 @@ impl<M: StateMachine, T> Engine<M, T> {
         }
     }
 
-    /// Routes a replica to the peer with its id. Senders count as well as members: a joining replica must answer a leader
-    /// that is in no configuration it knows.
+    /// Routes a replica to the peer with the same id. Routes are learned from senders as well as from members: a joining replica must
+    /// answer a leader that is in no configuration it knows.
     pub(super) fn learn_route(&mut self, id: GroupId, replica: ReplicaId) {
         let Some(known) = self.groups.get_mut(&id).and_then(|group| group.learned_routes.as_mut()) else {
             return;

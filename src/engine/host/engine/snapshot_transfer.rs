@@ -1,4 +1,4 @@
-//! The files of snapshots that are sent and received. The previous checkpoint is deleted only after a restore.
+//! The file I/O for sending and receiving snapshots. The previous checkpoint is deleted only after a restore.
 
 use alloc::{format, string::String};
 
@@ -8,7 +8,7 @@ use kotoba_consensus::raft::{
 };
 use kotoba_storage::wal::{DiskError, Payload};
 
-use super::{Engine, FileName, FileWriter, Progress, SnapshotFile, SnapshotJob, Step, known};
+use super::{Engine, FileName, FileWriter, Progress, SnapshotFile, SnapshotJob, Step, expect_group};
 use crate::{
     Event, ReplicaError, RequestError, StateMachine,
     replicas::{ChunkBatch, TransferId},
@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Received {
     pub(super) transfer: TransferId,
     pub(super) name: FileName,
-    /// `None` while a task has the file, and after a failure.
+    /// `None` while a task owns the file, and after a failure.
     progress: Option<Progress>,
 }
 
@@ -32,7 +32,7 @@ impl Received {
     }
 }
 
-/// The receiver and the size of the snapshot that a message sends, or has a follower send.
+/// The receiver and the size of the snapshot that a message sends, or delegates to a follower.
 pub(super) fn receiver_and_size(message: &Message) -> Option<(ReplicaId, u64)> {
     match &message.body {
         Body::SnapshotChunk(chunk) => Some((message.to, chunk.snapshot.bytes)),
@@ -46,7 +46,7 @@ pub(super) fn receiver_and_size(message: &Message) -> Option<(ReplicaId, u64)> {
 
 impl<M: StateMachine, T> Engine<M, T> {
     pub(super) fn read_chunk(&mut self, now: Now, id: GroupId, peer: PeerId, chunk: &SnapshotChunk) {
-        match known(&mut self.groups, id).snapshots.serve(now, &chunk.snapshot) {
+        match expect_group(&mut self.groups, id).snapshots.serve(now, &chunk.snapshot) {
             Some(file) => {
                 self.effects.snapshot_task(id, SnapshotJob::ReadChunk(file, chunk.offset..chunk.end(), peer));
             }
@@ -68,7 +68,7 @@ impl<M: StateMachine, T> Engine<M, T> {
     }
 
     pub(super) fn store_chunks(&mut self, id: GroupId, batch: ChunkBatch) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         if batch.offset == 0 {
             let name = group.snapshots.new_name(id, self.effects.origin);
             let progress = Some(Progress::Partial(FileWriter::new(name, batch.position)));
@@ -91,7 +91,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         progress: Result<Progress, DiskError>,
     ) {
         let id = name.group;
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         group.snapshots.files.push(name);
         self.replicas.chunks_stored(id, transfer, progress.as_ref().ok().map(Progress::length));
         if let Some(received) = group.received.as_mut().filter(|received| received.transfer == transfer) {
@@ -100,24 +100,24 @@ impl<M: StateMachine, T> Engine<M, T> {
             };
             received.progress = progress.map_err(warn).ok();
         }
-        self.follow_directives(now);
+        self.run_directives(now);
         self.collect_garbage(id);
     }
 
-    /// Drops what has arrived of a snapshot. Returns the input that has it sent again.
+    /// Discards a partly received snapshot. Returns the input that makes the sender start over.
     pub fn abort_transfer(&mut self, id: GroupId, position: Position) -> Option<Input> {
         self.replicas.abort_transfer(id, position).inspect(|_| self.collect_garbage(id))
     }
 
     pub(super) fn restore(&mut self, id: GroupId) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let machine = group.machine.take().expect("a restore waits for the batch that is being applied");
         self.effects
             .snapshot_task(id, SnapshotJob::Restore(Received::file(group.received.as_deref()), machine));
     }
 
     pub(super) fn restored(&mut self, now: Now, id: GroupId, machine: Result<M, String>) {
-        let group = known(&mut self.groups, id);
+        let group = expect_group(&mut self.groups, id);
         let file = Received::file(group.received.as_deref());
         let machine = match machine {
             Ok(machine) => machine,
@@ -127,7 +127,7 @@ impl<M: StateMachine, T> Engine<M, T> {
         group.snapshots.checkpoint = (machine.durable_index() < Some(index)).then_some(file);
         (group.machine, group.applied) = (Some(machine), file.position);
         self.effects.event(Event::SnapshotInstalled(id, index));
-        // The snapshot does not tell which entries it covers.
+        // A snapshot does not show whether the proposals at the indexes that it covers were committed or overwritten.
         let overtaken = if mutant!(OvertakenProposalRefused) {
             RequestError::NotLeader(None)
         } else {
@@ -141,7 +141,7 @@ impl<M: StateMachine, T> Engine<M, T> {
             self.effects.step(Step::Expire(id));
         }
         self.replicas.restored(id);
-        self.follow_directives(now);
+        self.run_directives(now);
         self.collect_garbage(id);
     }
 }

@@ -1,4 +1,4 @@
-//! The log's write tasks. Tasks may run in any order, so one batch is at the disk at a time.
+//! The log's write tasks. Tasks may run in any order, so only one batch is in flight at a time.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::{mem, time::Duration};
@@ -9,14 +9,14 @@ use kotoba_storage::wal::{GroupWrite, WriteError, WriteReceipt};
 use super::{Engine, LogJob, Step};
 use crate::{Event, LogTask, StateMachine};
 
-/// How long a write waits after it found the disk full.
+/// How long to wait before retrying a write that failed because the disk was full.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writes {
     /// The id of the latest batch.
     batch: u64,
-    /// That batch, after it found the disk full.
+    /// The latest batch, while it waits for a retry because the disk was full.
     paused: Option<Vec<GroupWrite>>,
     due: Option<Vec<GroupWrite>>,
     disk_full: bool,
@@ -31,7 +31,7 @@ impl Writes {
 }
 
 impl<M: StateMachine, T> Engine<M, T> {
-    /// The next batch, if there is one and the disk is free. The later this is called, the more one flush covers.
+    /// The next batch, if there is one and none is in flight. The later this is called, the more writes one flush covers.
     pub fn take_batch(&mut self) -> Option<LogTask> {
         if !self.replicas.is_flushing() && !self.queued_writes().is_empty() {
             let (id, writes) = self.replicas.take_batch();
@@ -48,11 +48,11 @@ impl<M: StateMachine, T> Engine<M, T> {
     pub(super) fn written(&mut self, now: Now, receipt: &WriteReceipt) {
         self.set_disk_full(false);
         self.replicas.written(&[self.writes.batch], Ok(receipt));
-        self.follow_directives(now);
+        self.run_directives(now);
     }
 
     pub(super) fn not_written(&mut self, now: Now, batch: Vec<GroupWrite>, error: &WriteError) {
-        // A fault ends a full disk too. Replicas that do not campaign would never write again, and so never learn of it.
+        // A fault also clears the disk-full flag. Otherwise replicas would not campaign, never write again, and never see the fault.
         self.set_disk_full(*error == WriteError::Full);
         if *error != WriteError::Full {
             return self.replicas.written(&[self.writes.batch], Err(error.as_fault()));

@@ -1,4 +1,4 @@
-//! Loading committed entries: in order, once each, and within a bounded window.
+//! The apply queue, which loads committed entries in order, once each, and within a bounded window.
 
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use core::mem;
@@ -9,7 +9,7 @@ use kotoba_storage::wal::{Entry, GatherError, ReadError};
 use super::{Directive, ReadPurpose, ReplicaSet};
 use crate::ReplicaError;
 
-/// What an entry costs besides its command, in memory and in the log.
+/// The bytes that an entry takes besides its command, in memory and in the log.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
 /// When the cache holds this many windows, a slow state machine's backlog is evicted, and later read from disk.
 const CACHED_WINDOWS_MAX: u64 = 64;
@@ -17,7 +17,7 @@ const CACHED_WINDOWS_MAX: u64 = 64;
 #[derive(Clone, Debug)]
 pub(super) struct ApplyQueue {
     pub(super) applied: Index,
-    /// The last index and the cost of each batch that the state machine has.
+    /// The last index and the cost of each batch that is being applied.
     batches: VecDeque<(Index, u64)>,
     entries: VecDeque<Entry>,
     /// The cost of `batches` and `entries`.
@@ -27,7 +27,7 @@ pub(super) struct ApplyQueue {
     reading: Option<DiskRead>,
     /// A `Directive::Apply` is outstanding.
     scheduled: bool,
-    /// The state is lost, so nothing is applied.
+    /// The state machine's state is lost, so nothing is applied.
     is_suspended: bool,
 }
 
@@ -80,7 +80,7 @@ fn cost(entry: &Entry) -> u64 {
 }
 
 impl ReplicaSet {
-    /// Has the entries up to a commit index applied. The later this is called, the larger the batch.
+    /// Schedules the entries up to a commit index for applying. The later this is called, the larger the batch.
     pub fn apply_through(&mut self, id: GroupId, commit: Index) {
         if let Some(replica) = self.running.get_mut(&id) {
             replica.queue.commit = commit;
@@ -88,8 +88,8 @@ impl ReplicaSet {
         }
     }
 
-    /// A replica has lost its state, and the batches that it had taken. It goes on voting and storing entries until it has another
-    /// state, from its leader or through [`Self::resume`]. Returns false if it cannot.
+    /// Suspends applying for a replica that has lost its state and the batches in progress. It keeps voting and storing entries until
+    /// it gets a new state, from its leader or through [`Self::resume`]. Returns false if it cannot be suspended.
     pub fn suspend(&mut self, id: GroupId) -> bool {
         let is_intact =
             |replica: &&mut super::Running| !replica.damaged && !replica.witness && replica.install.is_none();
@@ -106,14 +106,14 @@ impl ReplicaSet {
         true
     }
 
-    /// Whether a suspended replica's log continues a state at this index. After a crash it must still do so.
+    /// Whether a suspended replica's log can be replayed onto a state at this index. That must also hold after a crash.
     pub fn can_resume(&self, id: GroupId, index: Index) -> bool {
         self.running.get(&id).is_some_and(|super::Running { queue, install, .. }| {
             queue.is_suspended && install.is_none() && (queue.applied..=queue.commit).contains(&index)
         })
     }
 
-    /// A suspended replica has a durable state again. Returns the input that tells the core.
+    /// Resumes applying once a suspended replica has a durable state again. Returns the input that tells the core.
     pub fn resume(&mut self, id: GroupId, index: Index) -> Input {
         if let Some(replica) = self.running.get_mut(&id) {
             replica.queue.skip_to(index);
@@ -153,7 +153,7 @@ impl ReplicaSet {
         Some((entries, bytes))
     }
 
-    /// The state includes the entries up to `index`. Returns the input that tells the core.
+    /// Records that the entries up to `index` are applied. Returns the input that tells the core.
     pub fn applied(&mut self, id: GroupId, index: Index) -> Input {
         if let Some(queue) = self.running.get_mut(&id).map(|replica| &mut replica.queue) {
             assert!(
@@ -174,7 +174,7 @@ impl ReplicaSet {
     fn fetch(&mut self, id: GroupId) {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let (queue, window) = (&mut replica.queue, self.apply_window_bytes);
-        // An installation has already cut the missing entries from the log.
+        // Installing a snapshot has already removed the unloaded entries from the log.
         let may_load = replica.install.is_none() && !queue.is_suspended;
         while may_load && queue.loaded < queue.commit && queue.reading.is_none() && queue.bytes < window {
             let first = queue.loaded.next();
@@ -214,7 +214,7 @@ impl ReplicaSet {
                     queue.loaded = queue.commit;
                 }
             }
-            // A write may move entries to a new segment and delete the old one. Its receipt has their new places.
+            // A write may move entries to a new segment and delete the old one. Its receipt has their new locations.
             Err(ReadError::Gone) if read.flushes != self.writes.flushes => {}
             Err(ReadError::Gone) if self.writes.is_busy() => return self.writes.fetch_after.push(id),
             Err(_) => return self.fail(id, ReplicaError::EntriesUnreadable(read.first)),

@@ -1,4 +1,4 @@
-//! Receiving and installing a peer's snapshot.
+//! The receiving side of Raft's `InstallSnapshot`: storing a peer's snapshot and installing it.
 //!
 //! The order makes every crash recoverable:
 //!
@@ -15,29 +15,29 @@ use kotoba_storage::wal::Payload;
 
 use super::{Directive, ReplicaSet};
 
-/// One attempt to receive a snapshot. The same snapshot may be received again while a task of the last attempt still runs.
+/// One attempt to receive a snapshot. The same snapshot may be received again while a task of the previous attempt still runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferId(u64);
 
 /// Consecutive chunks of a snapshot.
 #[derive(Clone, Debug)]
 pub struct ChunkBatch {
-    /// Their transfer.
+    /// The transfer that the chunks belong to.
     pub transfer: TransferId,
     /// The snapshot's position.
     pub position: Position,
-    /// Its id and length.
+    /// The snapshot's id and length.
     pub whole: BuiltSnapshot,
-    /// Where the first chunk begins. At zero, a new file begins.
+    /// The offset of the first chunk. Offset zero starts a new file.
     pub offset: u64,
     /// The chunks.
     pub chunks: Vec<Bytes>,
 }
 
-/// A snapshot that is arriving.
+/// A snapshot that is being received.
 #[derive(Clone, Debug)]
 pub(super) struct Incoming {
-    /// The chunks that wait for the task before them. Its offset is how much is stored.
+    /// The chunks queued behind the running task. The batch's offset is the number of bytes stored.
     pub(super) waiting: ChunkBatch,
     received: u64,
     state: State,
@@ -50,7 +50,7 @@ enum State {
     Failed,
 }
 
-/// A received snapshot, from the log's write until the state machine holds it.
+/// An installation in progress: from the log write until the state machine is restored.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Install {
     transfer: TransferId,
@@ -80,7 +80,7 @@ impl ReplicaSet {
         installing.or_else(|| Some(replica.incoming.as_ref()?.waiting.transfer))
     }
 
-    /// Whether the log begins at a snapshot that the state machine does not hold yet.
+    /// Whether the log starts at a snapshot from which the state machine is not restored yet.
     pub fn is_installing(&self, id: GroupId) -> bool {
         self.running.get(&id).is_some_and(|replica| replica.install.is_some())
     }
@@ -120,7 +120,7 @@ impl ReplicaSet {
         }
     }
 
-    /// A transfer's file has this length now; `None` if it is unusable.
+    /// Records the new length of a transfer's file; `None` if the file is unusable.
     pub fn chunks_stored(&mut self, id: GroupId, transfer: TransferId, length: Option<u64>) {
         let Some(incoming) =
             self.incoming(id).filter(|it| it.waiting.transfer == transfer || mutant!(AbandonedChunksCounted))
@@ -138,7 +138,7 @@ impl ReplicaSet {
         self.store_waiting_chunks(id);
     }
 
-    /// The input that reports on a transfer. It may have begun anew since the directive, so the offset is checked again.
+    /// The input that reports a transfer's progress. The transfer may have restarted since the directive, so the offset is rechecked.
     pub fn report_chunks(&mut self, id: GroupId, position: Position, next_offset: u64) -> Option<Input> {
         let incoming = self.incoming(id).filter(|incoming| incoming.waiting.position == position)?;
         if next_offset <= incoming.waiting.offset {
@@ -150,13 +150,13 @@ impl ReplicaSet {
         }
     }
 
-    /// Drops what has arrived of a snapshot. Returns the input that has it sent again.
+    /// Discards a partly received snapshot. Returns the input that makes the sender start over.
     pub fn abort_transfer(&mut self, id: GroupId, position: Position) -> Option<Input> {
         self.running.get_mut(&id)?.incoming.take_if(|incoming| incoming.waiting.position == position)?;
         Some(Input::SnapshotDamaged(position))
     }
 
-    /// The core's next write makes the log begin at the received snapshot.
+    /// Starts an installation: the core's next write makes the log start at the received snapshot.
     pub(super) fn begin_install(&mut self, id: GroupId, position: Position, token: WriteToken) {
         let Some(replica) = self.running.get_mut(&id).filter(|replica| !replica.witness) else { return };
         let is_complete = |it: &ChunkBatch| it.position == position && it.offset == it.whole.bytes;
@@ -167,7 +167,7 @@ impl ReplicaSet {
         assert!(earlier.is_none(), "the core installs one snapshot at a time");
     }
 
-    /// That write is durable.
+    /// Continues an installation once its log write is durable.
     pub(super) fn install_logged(&mut self, id: GroupId, position: Position, token: WriteToken) {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let Some(install) = &mut replica.install else {
@@ -191,7 +191,7 @@ impl ReplicaSet {
         }
     }
 
-    /// The state machine holds the snapshot.
+    /// Finishes an installation once the state machine is restored.
     pub fn restored(&mut self, id: GroupId) {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let Install { position, token, .. } = replica.install.take().expect("a restore was begun");

@@ -1,7 +1,8 @@
 //! Starting, stopping and removing a replica.
 //!
-//! A removal takes the replica out of the core, so that it promises nothing more; then out of the log, durably; then its state
-//! is deleted. Until that is done no other replica of the group begins, so no task of the old one is taken for the new one's.
+//! A removal first takes the replica out of the core, so that it grants no more votes or acknowledgements, then durably out of the log,
+//! and then deletes its state. No other replica of the group starts until then, so the old one's tasks are never mistaken for the new
+//! one's.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -17,30 +18,30 @@ use kotoba_storage::{
 use super::{Directive, ReplicaSet, Running, apply::ApplyQueue, writes::Continuation};
 use crate::ReplicaError;
 
-/// What the disks hold of a replica.
+/// A replica's durable state.
 #[derive(Debug)]
 pub struct StoredReplica<'a> {
     /// Its log.
     pub log: &'a RecoveredGroup,
     /// The result of [`WalWriter::mend`](kotoba_storage::wal::WalWriter::mend).
     pub repairable: Option<BTreeSet<Index>>,
-    /// The last entry that its state includes.
+    /// The last entry that its state machine has applied.
     pub applied: Index,
     /// A stored commit index.
     pub commit: Option<Index>,
 }
 
-/// Whether the log proves that a group never wrote to it. Otherwise a replica that begins empty could break its promises.
+/// Whether the log proves that a group never wrote to it. Otherwise a replica that starts empty could forget votes and acknowledgements.
 pub fn has_no_trace(log: &Recovery, id: GroupId) -> bool {
     !log.groups.contains_key(&id) && lost_records(log).is_none()
 }
 
-/// Damage that may hide a whole group. A damaged command does not: its record names its group.
+/// Damage that may hide a whole group. A damaged payload does not, because its record still names its group.
 pub(crate) fn lost_records(log: &Recovery) -> Option<Damage> {
     log.damage.iter().find(|it| !matches!(it.kind, DamageKind::Entries { .. })).copied()
 }
 
-/// The write that takes a group out of the log.
+/// The write that removes a group from the log.
 pub fn removal(id: GroupId) -> GroupWrite {
     GroupWrite { remove: true, ..GroupWrite::of(id) }
 }
@@ -65,7 +66,7 @@ pub fn finish_removals<D: AppendDisk>(
     Ok(receipt)
 }
 
-/// Whether a state must be restored from a snapshot before the log continues it, as after an interrupted installation.
+/// Whether the state machine must be restored from a snapshot before the log is replayed, as after an interrupted installation.
 pub fn needs_snapshot(log: &RecoveredGroup, durable: Index) -> bool {
     durable < log.start.position.index && !mutant!(InterruptedInstallNotResumed)
 }
@@ -76,11 +77,11 @@ pub fn configurations(log: &RecoveredGroup) -> impl Iterator<Item = &Configurati
 }
 
 impl ReplicaSet {
-    /// Restarts a replica. Its peers repair damaged commands.
+    /// Restarts a replica. Entries with damaged payloads are refetched from its peers.
     ///
     /// # Errors
-    /// If its data is inconsistent or beyond repair. A replica with a damaged log is started all the same if possible: it neither
-    /// votes nor stores anything, but knows the leader.
+    /// If its data is inconsistent or beyond repair. A replica with a damaged log is still started if possible: it neither votes nor
+    /// stores anything, but tracks the leader.
     pub fn recover(
         &mut self,
         now: Now,
@@ -94,9 +95,9 @@ impl ReplicaSet {
         let damage = damaged.then_some(ReplicaError::LogDamaged(log.damage));
         let applied =
             if mutant!(StaleStateTakenForCurrent) { applied.max(log.start.position.index) } else { applied };
-        let lacking = repairable.filter(|_| !mutant!(DamagedEntriesNotReported)).unwrap_or_default();
+        let to_repair = repairable.filter(|_| !mutant!(DamagedEntriesNotReported)).unwrap_or_default();
         let mut replica =
-            Replica::recover_lacking(settings, Restored { damaged, ..log.restored(applied) }, lacking, now)
+            Replica::recover_lacking(settings, Restored { damaged, ..log.restored(applied) }, to_repair, now)
                 .map_err(|error| damage.clone().unwrap_or(ReplicaError::Inconsistent(error)))?;
         if let Some(index) = replica.lacking().next()
             && configurations(log).flat_map(Configuration::members).all(|member| member == replica.id())
@@ -111,7 +112,7 @@ impl ReplicaSet {
         damage.map_or(Ok(()), Err)
     }
 
-    /// Logs the first state of a new replica. Ends with [`Directive::Created`].
+    /// Logs the initial state of a new replica. Ends with [`Directive::Created`].
     pub fn create(&mut self, id: GroupId, first: &Restored) {
         self.enqueue(GroupWrite::beginning(id, first), Some(Continuation::Begin));
     }
@@ -119,7 +120,7 @@ impl ReplicaSet {
     /// Starts a new replica. Unless `first` is empty, it must have been [logged](Self::create).
     pub fn begin(&mut self, now: Now, id: GroupId, settings: Settings, first: Restored, routes: Routes) {
         let running = Running { witness: settings.witness, ..Running::at(first.applied) };
-        let replica = Replica::recover(settings, first, now).expect("a first state is consistent");
+        let replica = Replica::recover(settings, first, now).expect("an initial state is consistent");
         self.insert(id, replica, running, routes);
     }
 
@@ -138,7 +139,7 @@ impl ReplicaSet {
         self.running.get(&id).is_some_and(|replica| replica.damaged)
     }
 
-    /// Takes a replica out of the core, so that it neither leads nor acknowledges. Its outstanding tasks are ignored.
+    /// Removes a replica from the core, so that it neither leads nor acknowledges. Its outstanding tasks are ignored.
     pub fn stop(&mut self, id: GroupId) {
         self.running.remove(&id);
         self.node.remove_group(id);
@@ -164,18 +165,18 @@ impl ReplicaSet {
         }
     }
 
-    /// Whether a removal is under way.
+    /// Whether this group is being removed.
     pub fn is_removing(&self, id: GroupId) -> bool {
         self.removing.contains(&id)
     }
 
-    /// Whether any is.
+    /// Whether any group is being removed.
     #[must_use]
     pub fn has_removals(&self) -> bool {
         !self.removing.is_empty()
     }
 
-    /// Nothing is left of a removed replica.
+    /// Finishes a removal once all of the replica's data is deleted.
     pub fn deleted(&mut self, id: GroupId) {
         self.removing.remove(&id);
     }

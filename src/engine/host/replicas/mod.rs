@@ -1,8 +1,8 @@
 //! The recovery and ordering rules between the consensus core, the log and the state machines.
 //!
-//! A [`ReplicaSet`] knows no state machine, snapshot format or wire format. It turns the core's outputs into [`Directive`]s, and
-//! its owner reports when each is done. Every order of completions is safe. The [engine](crate::engine) of embedders and the
-//! database's driver both own one, which is why this module is public; its interface is not stable.
+//! A [`ReplicaSet`] is independent of any state machine, snapshot format or wire format. It turns the core's outputs into
+//! [`Directive`]s, and its owner reports when each is done. Every order of completions is safe. This module is public because both the
+//! embedders' [engine](crate::engine) and the database's driver own one; its interface is not stable.
 //!
 //! When a method returns an input, the owner passes that to [`ReplicaSet::handle`] next, and then every output to
 //! [`ReplicaSet::process`].
@@ -40,10 +40,10 @@ pub use self::{
 };
 use crate::ReplicaError;
 
-/// The core's name for the payload of the current input. One is enough, because one input is handled at a time.
+/// The core's id for the payload of the current input. One id is enough, because one input is handled at a time.
 pub const STAGED: PayloadId = PayloadId(0);
 
-/// Something that a [`ReplicaSet`] asks of its owner.
+/// An instruction from a [`ReplicaSet`] to its owner.
 #[derive(Clone, Debug)]
 pub enum Directive {
     /// Send a message.
@@ -52,7 +52,7 @@ pub enum Directive {
     Pulse(PeerId, Pulse),
     /// Give the core this input.
     Input(GroupId, Input),
-    /// Report a write to the core, and then that the snapshot which it installed is applied.
+    /// Report a write to the core and, if it installed a snapshot, then report that position as applied.
     Persisted(GroupId, WriteToken, Result<(), WriteFault>, Option<Position>),
     /// Call [`ReplicaSet::take_entries`], apply them, and call [`ReplicaSet::applied`].
     Apply(GroupId),
@@ -64,13 +64,13 @@ pub enum Directive {
     StoreChunks(GroupId, ChunkBatch),
     /// Call [`ReplicaSet::report_chunks`].
     ReportChunks(GroupId, Position, u64),
-    /// Replace the state with the received snapshot, and call [`ReplicaSet::restored`].
+    /// Restore the state machine from the received snapshot, and call [`ReplicaSet::restored`].
     Restore(GroupId, Position),
-    /// A follower needs an unreadable entry: compact the log without retention, so that it gets a snapshot. Each attempt repeats this.
+    /// A follower needs an unreadable entry: compact the log without retention, so that it gets a snapshot. Repeated on each failed read.
     Compact(GroupId, Box<ReadError>),
     /// The log now begins at this position.
     Purged(GroupId, Position),
-    /// A new replica's first state is durable: call [`ReplicaSet::begin`].
+    /// A new replica's initial state is durable: call [`ReplicaSet::begin`].
     Created(GroupId),
     /// Once no task of this group is outstanding, delete its state and snapshots, and call [`ReplicaSet::deleted`].
     Delete(GroupId),
@@ -81,18 +81,18 @@ pub enum Directive {
 /// Why entries are read.
 #[derive(Clone, Copy, Debug)]
 pub enum ReadPurpose {
-    /// They are committed.
+    /// To apply them to the state machine.
     Apply,
-    /// The first queued message to this peer carries them.
+    /// To send them in the first queued message to this peer.
     Send(PeerId),
 }
 
 /// Why a message was dropped before it reached the core.
 #[derive(Clone, Copy, Debug)]
 pub enum Rejection {
-    /// Its replica lives on another peer.
+    /// The sending replica is routed to another peer.
     WrongSender,
-    /// An entry lacks the checksum of the damaged one that it would replace.
+    /// An entry's checksum differs from that of the damaged entry that it would replace.
     WrongRepair,
 }
 
@@ -101,7 +101,7 @@ pub enum Rejection {
 pub struct ReplicaSet {
     node: Node,
     log: LogIndex,
-    /// The replicas that run.
+    /// The running replicas.
     running: GroupMap<Running>,
     /// Groups whose replica is being deleted.
     removing: BTreeSet<GroupId>,
@@ -115,12 +115,12 @@ pub struct ReplicaSet {
 #[derive(Clone, Debug)]
 struct Running {
     witness: bool,
-    /// Its log is beyond repair and takes no writes.
+    /// The log is beyond repair and accepts no writes.
     damaged: bool,
     queue: apply::ApplyQueue,
     incoming: Option<Box<install::Incoming>>,
     install: Option<install::Install>,
-    /// Messages that wait for the disk. The payload of each queue's first one is being read.
+    /// Per-peer queues of messages that wait for a disk read. The payload of each queue's first message is being read.
     outboxes: BTreeMap<PeerId, VecDeque<GroupMessage>>,
 }
 
@@ -177,10 +177,10 @@ impl ReplicaSet {
         Input::Propose(Proposal { count, bytes, payload: STAGED })
     }
 
-    /// The input for a message. `from` is its peer, if the transport knows that.
+    /// The input for a message. `from` is the sending peer, if the transport knows it.
     ///
     /// # Errors
-    /// If it must be dropped.
+    /// If the message must be dropped.
     pub fn receive(
         &mut self,
         from: Option<PeerId>,
@@ -213,7 +213,7 @@ impl ReplicaSet {
         self.node.poll_output()
     }
 
-    /// Acts on an output of the core. Returns those about requests, roles, commits and snapshots to build.
+    /// Acts on an output of the core. Returns outputs about requests, roles, commits and snapshots to build, which the owner handles.
     #[inline]
     pub fn process(&mut self, output: NodeOutput) -> Option<(GroupId, Output)> {
         match output {
@@ -229,13 +229,13 @@ impl ReplicaSet {
         None
     }
 
-    /// The oldest directive that was not taken yet.
+    /// Pops the oldest pending directive.
     #[inline]
     pub fn next_directive(&mut self) -> Option<Directive> {
         self.directives.pop_front()
     }
 
-    /// Takes the result of a [`Directive::ReadEntries`].
+    /// Handles the result of a [`Directive::ReadEntries`].
     pub fn entries_read(
         &mut self,
         id: GroupId,

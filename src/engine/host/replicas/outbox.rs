@@ -14,7 +14,7 @@ use kotoba_storage::wal::{Entry, GatherError, Payload};
 
 use super::{Directive, ReadPurpose, ReplicaSet};
 
-/// Further messages are dropped while a read hangs; the core sends them again.
+/// The most messages queued behind a hanging read. Further ones are dropped, and the core resends them.
 const OUTBOX_MESSAGES_MAX: usize = 2 * INFLIGHT_MESSAGES_MAX;
 
 impl ReplicaSet {
@@ -45,7 +45,7 @@ impl ReplicaSet {
         replica.outboxes.insert(peer, VecDeque::from([message]));
     }
 
-    /// Takes the payload of the first message that waits for a peer; `None` if it cannot be read.
+    /// Handles the payload that was read for the first queued message to a peer; `None` if the read failed.
     pub fn payload_read(&mut self, id: GroupId, peer: PeerId, payload: Option<Payload>) {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let mut outbox = replica.outboxes.remove(&peer).expect("a read was planned");

@@ -6,8 +6,8 @@ use kotoba_consensus::raft::{Index, Position, Term};
 
 /// Proposals that were appended here, ordered by index.
 ///
-/// An index occurs twice if this replica appended there in two terms: the earlier entry may survive in another log, and either
-/// may be committed.
+/// An index occurs twice if this replica appended there in two terms: the earlier entry may survive in another replica's log, and
+/// either may be committed.
 #[derive(Clone, Debug)]
 pub struct ProposalQueue<T>(VecDeque<(Position, T)>);
 
@@ -18,12 +18,12 @@ impl<T> Default for ProposalQueue<T> {
 }
 
 impl<T> ProposalQueue<T> {
-    /// Whether none waits.
+    /// Whether no proposal is pending.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All that wait.
+    /// All pending proposals.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|(_, waiter)| waiter)
     }
@@ -37,7 +37,7 @@ impl<T> ProposalQueue<T> {
         }
     }
 
-    /// The next proposal up to `committed`, with its index unless another term's entry took its place.
+    /// Pops the next proposal up to `committed`, with its index unless an entry of another term has overwritten it.
     pub fn pop_decided(
         &mut self,
         committed: Index,
@@ -49,7 +49,7 @@ impl<T> ProposalQueue<T> {
         Some((waiter, is_own.then_some(position.index)))
     }
 
-    /// Passes each proposal to `visit`, which ends it or gives it back.
+    /// Passes each proposal to `visit`, and keeps those that it returns.
     pub fn retain_map(&mut self, mut visit: impl FnMut(Position, T) -> Option<T>) {
         for (position, waiter) in core::mem::take(&mut self.0) {
             self.0.extend(visit(position, waiter).map(|waiter| (position, waiter)));
@@ -68,17 +68,17 @@ impl<T> Default for AppliedWaiters<T> {
 }
 
 impl<T> AppliedWaiters<T> {
-    /// Whether none waits.
+    /// Whether no read is pending.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All that wait.
+    /// All pending reads.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.0.iter().map(|(_, waiter)| waiter)
     }
 
-    /// Queues a read, or gives it back if it may be served now. `applied` is `None` while the state cannot be read.
+    /// Queues a read, or returns it if it can be served now. `applied` is `None` while the state machine cannot be read.
     pub fn wait(&mut self, index: Index, applied: Option<Index>, waiter: T) -> Option<T> {
         if applied.is_some_and(|applied| index <= applied || mutant!(ReadBeforeIndexApplied)) {
             return Some(waiter);
@@ -87,13 +87,13 @@ impl<T> AppliedWaiters<T> {
         None
     }
 
-    /// Takes those that may be served now.
+    /// Removes and returns the reads whose index is applied.
     pub fn take_ready(&mut self, applied: Index) -> impl Iterator<Item = T> {
         self.0.extract_if(.., move |(index, _)| *index <= applied).map(|(_, waiter)| waiter)
     }
 
-    /// Takes those that are given up.
-    pub fn take_if(&mut self, is_over: impl Fn(&T) -> bool) -> impl Iterator<Item = T> {
-        self.0.extract_if(.., move |(_, waiter)| is_over(waiter)).map(|(_, waiter)| waiter)
+    /// Removes and returns the reads for which `is_expired` holds.
+    pub fn take_if(&mut self, is_expired: impl Fn(&T) -> bool) -> impl Iterator<Item = T> {
+        self.0.extract_if(.., move |(_, waiter)| is_expired(waiter)).map(|(_, waiter)| waiter)
     }
 }

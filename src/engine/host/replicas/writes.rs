@@ -1,4 +1,4 @@
-//! Group commit and log purging. Writes reach the disk in order, and what depends on one waits for its batch.
+//! Group commit and log purging. Writes reach the disk in order, and work that depends on a write waits until its batch is durable.
 
 use alloc::{collections::VecDeque, vec::Vec};
 use core::mem;
@@ -11,10 +11,10 @@ use kotoba_storage::wal::{GroupWrite, Payload, WriteReceipt};
 use super::{Directive, ReplicaSet};
 use crate::ReplicaError;
 
-/// What a compaction leaves of the log.
+/// How much of the log a compaction keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Entries before the durable state.
+    /// The number of entries to keep before the durable index.
     pub entries: u64,
     /// See [`Input::Compact`].
     pub keep_bytes: u64,
@@ -25,13 +25,13 @@ pub struct Retention {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writes {
     queued: Vec<GroupWrite>,
-    /// With the id of each one's batch, ascending.
+    /// Pending continuations, in ascending order of their batch ids.
     continuations: VecDeque<(u64, GroupId, Continuation)>,
-    /// Batches that were taken, which is also the last one's id.
+    /// The number of batches taken, which is also the last one's id.
     taken: u64,
-    /// Batches that have ended.
+    /// The number of batches that have completed.
     pub(super) flushes: u64,
-    /// Groups whose entries a batch at the disk has moved: its receipt tells where.
+    /// Groups whose entries an in-flight batch has moved. They are read again once its receipt gives the new locations.
     pub(super) fetch_after: Vec<GroupId>,
 }
 
@@ -57,19 +57,19 @@ impl ReplicaSet {
         &self.writes.queued
     }
 
-    /// Whether a batch is at the disk.
+    /// Whether a batch is in flight.
     #[inline]
     pub fn is_flushing(&self) -> bool {
         self.writes.is_busy()
     }
 
-    /// The next batch and its id, from 1 on. The later this is called, the more one flush covers.
+    /// The next batch and its id, counted from 1. The later this is called, the more writes one flush covers.
     pub fn take_batch(&mut self) -> (u64, Vec<GroupWrite>) {
         self.writes.taken += 1;
         (self.writes.taken, self.writes.queued.split_off(0))
     }
 
-    /// These batches are durable, or have failed. The log may refuse one before an earlier one ends.
+    /// Records that these batches are durable, or have failed. The log may reject a batch before an earlier one completes.
     pub fn written(&mut self, batches: &[u64], result: Result<&WriteReceipt, WriteFault>) {
         let result = result.map(|receipt| self.log.written(receipt));
         let result = if mutant!(FailedFlushReportedDone) { Ok(()) } else { result };
@@ -110,7 +110,7 @@ impl ReplicaSet {
         self.directives.push_back(directive);
     }
 
-    /// The input that compacts a log whose state would survive a power failure up to `durable`.
+    /// The input that compacts the log of a state machine that is durable up to `durable`.
     pub fn compact(&self, id: GroupId, durable: Index, retention: Retention) -> Option<Input> {
         let (replica, Retention { entries, keep_bytes, most_bytes }) = (self.running.get(&id)?, retention);
         let applied = if replica.witness { durable } else { replica.queue.applied };
@@ -121,7 +121,7 @@ impl ReplicaSet {
     pub(super) fn write(&mut self, id: GroupId, plan: WritePlan) {
         let Some(replica) = self.running.get(&id) else { return };
         let token = plan.token;
-        // The log would refuse the whole batch, with the writes of sound groups.
+        // The log would reject the whole batch, including the writes of undamaged groups.
         if replica.damaged {
             return self.directives.push_back(Directive::Persisted(
                 id,
@@ -154,7 +154,7 @@ impl ReplicaSet {
     }
 
     pub(super) fn enqueue(&mut self, write: GroupWrite, continuation: Option<Continuation>) {
-        // Entries may leave for the peers before they are durable here.
+        // Entries may be sent to peers before they are durable here.
         self.log.submitted(&write);
         if let Some(continuation) = continuation {
             self.writes.continuations.push_back((self.writes.taken + 1, write.group, continuation));

@@ -15,7 +15,7 @@ use kotoba_storage::{
 use super::{FileName, SnapshotFile, SnapshotReader};
 use crate::{ClusterId, ReplicaError, StateMachine, replicas::needs_snapshot};
 
-/// How far a state machine has come before its replica starts.
+/// The result of restoring a state machine before its replica starts.
 #[derive(Clone, Debug)]
 pub struct RecoveredState {
     pub(crate) applied: Index,
@@ -23,7 +23,7 @@ pub struct RecoveredState {
     pub(crate) warnings: Vec<String>,
 }
 
-/// A group's snapshot files, beside its log.
+/// A group's snapshot files, together with its log.
 #[derive(Clone, Copy)]
 pub(crate) struct Checkpoints<'a> {
     pub(crate) disk: &'a dyn ReadDisk,
@@ -33,7 +33,7 @@ pub(crate) struct Checkpoints<'a> {
 }
 
 impl Checkpoints<'_> {
-    /// The newest intact snapshot that the log continues, for a state that has reached `applied` without one.
+    /// The newest intact snapshot onto which the log can be replayed. `applied` is the applied index to use if there is none.
     pub(crate) fn choose(self, applied: Index) -> Result<RecoveredState, ReplicaError> {
         let (mut unreadable, mut candidates) = (Vec::new(), Vec::new());
         for &name in self.files {
@@ -47,7 +47,7 @@ impl Checkpoints<'_> {
             }
         }
         candidates.sort_by_key(|file| file.position.index);
-        // Verified first, so that a damaged file leaves the machine as it is for an older one, or for the log.
+        // A file is verified before the restore, so that after damage the state machine is untouched for an older file or the log.
         let intact = |file: &SnapshotFile| {
             file.verify(self.disk).map_err(|error| unreadable.push((file.name, error))).is_ok()
         };
@@ -61,7 +61,7 @@ impl Checkpoints<'_> {
         Ok(RecoveredState { applied, checkpoint, warnings: warnings.collect() })
     }
 
-    /// Restores a machine if it needs that. A witness has none.
+    /// Restores a state machine from a checkpoint if necessary. A witness passes `None`.
     pub(crate) fn recover<M: StateMachine>(
         self,
         machine: Option<&mut M>,

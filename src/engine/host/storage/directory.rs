@@ -17,7 +17,7 @@ pub(crate) const INCOMPLETE: &str = "incomplete";
 const REMOVING: &str = "removing";
 const REMOVED: &str = "removed";
 
-/// An empty file that stands for a removed replica.
+/// An empty file that marks a removed replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tombstone {
     pub(crate) group: GroupId,
@@ -35,12 +35,12 @@ impl Tombstone {
         (parsed.name(state) == name).then_some(parsed)
     }
 
-    /// Records that whatever is stored of the group must go.
+    /// Records that the group's stored data must be deleted.
     pub(crate) fn begin(self, disk: &mut dyn AppendDisk) -> Result<(), DiskError> {
         replace_file(disk, &self.name(REMOVING), &[])
     }
 
-    /// Deletes the group's snapshots, and records that what is stored from now on is a successor's. It may be repeated.
+    /// Deletes the group's snapshots, and records that any later data belongs to a successor. Idempotent.
     pub(crate) fn finish(self, disk: &mut dyn AppendDisk) -> Result<(), DiskError> {
         let is_own = |name: &&String| FileName::parse(name).is_some_and(|file| file.group == self.group);
         disk.list()?.iter().filter(is_own).try_for_each(|name| disk.remove(name))?;
@@ -63,7 +63,7 @@ pub(crate) fn replace_file(disk: &mut dyn AppendDisk, name: &str, bytes: &[u8]) 
     disk.sync_dir()
 }
 
-/// The files that a start finds.
+/// The files found at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     pub(crate) files: BTreeMap<GroupId, Vec<FileName>>,
@@ -74,7 +74,7 @@ pub(crate) struct Listing {
 
 impl Listing {
     pub(crate) fn read(disk: &mut dyn AppendDisk) -> Result<Self, DiskError> {
-        // A process that was killed right after a rename leaves a name that a power failure could still take back.
+        // If the process was killed right after a rename, a power failure could still undo that rename.
         if !mutant!(RestartSkipsDirectorySync) {
             disk.sync_dir()?;
         }

@@ -32,9 +32,9 @@ pub enum LogJob {
 /// The result of a [`LogJob`].
 #[derive(Clone, Debug)]
 pub enum LogOutcome {
-    /// The batch is durable. The first one in a segment also tells how many older segments each group keeps.
+    /// The batch is durable. The first batch in a segment also reports how many older segments each group pins.
     Written(WriteReceipt, Vec<(GroupId, u32)>),
-    /// The batch is not known to be durable, and comes back.
+    /// The batch is not known to be durable, and is returned.
     NotWritten(Vec<GroupWrite>, WriteError),
     /// Entries were read.
     Read(GroupId, ReadPurpose, Result<Vec<Entry>, ReadError>),
@@ -46,7 +46,7 @@ pub struct LogStore<D> {
     #[doc(hidden)]
     pub writer: WalWriter<D>,
     origin: Origin,
-    /// Later batches build on a refused one, so none of them may be written.
+    /// The first write fault. Later batches depend on the failed one, so none of them may be written.
     fault: Option<WriteFault>,
     /// The segment of the last batch.
     reported: Option<SegmentNumber>,
@@ -57,7 +57,7 @@ impl<D: Disk> LogStore<D> {
         Self { writer, origin, fault: None, reported: None }
     }
 
-    /// Runs a task, waiting for the disk.
+    /// Runs a task, blocking on disk I/O.
     ///
     /// # Panics
     /// If the task belongs to another host.

@@ -1,6 +1,6 @@
 //! The blocking half of a host: tasks, and the stores that run them.
 //!
-//! The engine never has two conflicting tasks outstanding, so the application owes them no order.
+//! The engine never has two conflicting tasks outstanding, so the application may run them in any order.
 
 mod checkpoints;
 mod directory;
@@ -57,7 +57,7 @@ pub struct Storage<D> {
 }
 
 impl<D: AppendDisk> Storage<D> {
-    /// Runs a task on the calling thread, waiting for the disk.
+    /// Runs a task on the calling thread, blocking on disk I/O.
     pub fn run<M: StateMachine>(&mut self, task: Task<M>) -> Completion<M> {
         match task {
             Task::Log(task) => self.log.run(task),
@@ -74,10 +74,10 @@ impl<D: AppendDisk> Storage<D> {
     }
 }
 
-/// Work that waits for a disk. It is `Send` if the state machine and its snapshot are.
+/// Blocking disk work. A task is `Send` if the state machine and its snapshot are.
 #[must_use = "the host waits for every task"]
 pub enum Task<M: StateMachine> {
-    /// One flush of all pending writes, or a read of old entries. Commits wait for these.
+    /// One flush of all pending writes, or a read of uncached entries. Commits wait for these tasks.
     Log(LogTask),
     /// Writing, reading or restoring a snapshot, which may take long.
     Snapshot(SnapshotTask<M>),
@@ -107,7 +107,7 @@ impl<M> fmt::Debug for Completion<M> {
     }
 }
 
-/// The host that issued a task, and which start of it.
+/// The host that issued a task, and its incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin(pub PeerId, pub BootEpoch);
 
@@ -121,8 +121,8 @@ impl Origin {
 /// The contents of a [`Completion`].
 #[derive(Clone, Debug)]
 pub enum Outcome<M> {
-    /// Of a log task.
+    /// The result of a log task.
     Log(LogOutcome),
-    /// Of a snapshot task.
+    /// The result of a snapshot task.
     Snapshot(GroupId, SnapshotOutcome<M>),
 }

@@ -49,7 +49,7 @@ impl Storage<OsDisk> {
 }
 
 impl SharedStorage {
-    /// Runs a task on the calling thread, waiting for the disk.
+    /// Runs a task on the calling thread, blocking on disk I/O.
     ///
     /// # Panics
     /// If the task belongs to another host.

@@ -1,8 +1,8 @@
 //! The format of snapshot files. `docs/engine/host.md` has the byte layout.
 //!
-//! A file is a sequence of blocks, each followed by a checksum that is seeded with the previous one. So any block can be
-//! verified alone, and the last checksum covers the whole snapshot. It serves as the [`SnapshotId`], by which a receiver
-//! notices chunks of different senders that do not fit together.
+//! A file is a sequence of blocks with chained checksums: each block is followed by a checksum that is seeded with the previous one. So
+//! any block can be verified alone, and the last checksum covers the whole snapshot. That one serves as the [`SnapshotId`], by which a
+//! receiver detects mismatched chunks from different senders.
 
 use alloc::{format, string::String, vec::Vec};
 use core::ops::Range;
@@ -40,7 +40,7 @@ impl FileName {
         format!("{}-{}-{}.snapshot", self.group.0, self.boot.0, self.serial)
     }
 
-    /// The inverse of both; `None` for other files.
+    /// Parses a partial or complete name; `None` for other files.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let mut parts = name.split(['-', '.']);
         let mut number = || parts.next()?.parse::<u64>().ok();
@@ -107,7 +107,7 @@ impl SnapshotFile {
         BuiltSnapshot { id: self.id, index: self.position.index, bytes: self.bytes }
     }
 
-    /// Reads and verifies the block that holds `offset`. Returns the part of `buffer` that has it from there on.
+    /// Reads and verifies the block that contains `offset`. Returns the range of `buffer` from `offset` to the block's end.
     pub(super) fn read_from(
         &self,
         disk: &dyn ReadDisk,

@@ -42,13 +42,13 @@ impl<M: StateMachine> fmt::Debug for SnapshotTask<M> {
 /// The contents of a [`SnapshotTask`].
 #[derive(Clone, Debug)]
 pub enum SnapshotJob<M, S> {
-    /// Write a frozen view to a file.
+    /// Write a point-in-time view to a file.
     Save(FileWriter, S),
     /// Read the chunk of the first queued message to a peer.
     ReadChunk(SnapshotFile, Range<u64>, PeerId),
     /// Append received chunks, and finish the file after the last one.
     StoreChunks(FileWriter, ChunkBatch),
-    /// Replace a machine's state.
+    /// Restore a state machine from a file.
     Restore(SnapshotFile, M),
     /// Delete a file, complete or not.
     Remove(FileName),
@@ -58,37 +58,37 @@ pub enum SnapshotJob<M, S> {
     BeginRemoval(Tombstone),
     /// Delete a removed group's files.
     FinishRemoval(Tombstone),
-    /// Write a small file for a layer above the host, which also takes the completion.
+    /// Write a small file for a layer above the host, which also handles the completion.
     ReplaceFile(&'static str, Vec<u8>),
 }
 
 /// The result of a [`SnapshotJob`].
 #[derive(Clone, Debug)]
 pub enum SnapshotOutcome<M> {
-    /// Of `Save`.
+    /// The result of `Save`.
     Saved(Result<SnapshotFile, String>),
-    /// Of `ReadChunk`.
+    /// The result of `ReadChunk`.
     ChunkRead(SnapshotFile, PeerId, Result<Bytes, DiskError>),
-    /// Of `StoreChunks`.
+    /// The result of `StoreChunks`.
     ChunksStored(TransferId, FileName, Result<Progress, DiskError>),
-    /// Of `Restore`.
+    /// The result of `Restore`.
     Restored(Result<M, String>),
-    /// Of `Remove`.
+    /// The result of `Remove`.
     Removed(FileName, Result<(), DiskError>),
-    /// Of `Recover`.
+    /// The result of `Recover`.
     Recovered(Option<M>, Result<RecoveredState, ReplicaError>),
-    /// Of `BeginRemoval` and `FinishRemoval`.
+    /// The result of `BeginRemoval` or `FinishRemoval`.
     Removal(Result<(), DiskError>),
-    /// Of `ReplaceFile`.
+    /// The result of `ReplaceFile`.
     FileReplaced(Result<(), DiskError>),
 }
 
-/// How far a received snapshot is stored.
+/// How much of a received snapshot is stored.
 #[derive(Clone, Debug)]
 pub enum Progress {
     /// More chunks must follow.
     Partial(FileWriter),
-    /// It is verified and durable.
+    /// The file is verified and durable.
     Complete(SnapshotFile),
 }
 
@@ -112,7 +112,7 @@ pub struct SnapshotStore<D> {
 }
 
 impl<D: AppendDisk> SnapshotStore<D> {
-    /// Runs a task, waiting for the disk.
+    /// Runs a task, blocking on disk I/O.
     ///
     /// # Panics
     /// If the task belongs to another host.
@@ -169,10 +169,10 @@ impl<D: AppendDisk> SnapshotStore<D> {
     }
 }
 
-/// Runs the application's code. A panic would only end a worker thread and leave the host waiting, so it becomes an error.
+/// Runs application code, and turns a panic into an error. A panic would only end a worker thread and leave the host waiting.
 ///
 /// # Errors
-/// The message of its error or panic.
+/// The message of the error or panic.
 pub fn guarded<T>(work: impl FnOnce() -> Result<T, SnapshotError>) -> Result<T, String> {
     #[cfg(feature = "std")]
     let work = || {

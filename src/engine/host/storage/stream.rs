@@ -66,7 +66,7 @@ pub struct SnapshotReader<'a> {
     disk: &'a dyn ReadDisk,
     file: SnapshotFile,
     offset: u64,
-    /// The current block. A new buffer for each would leave holes in the heap between the restored values.
+    /// The current block. A new buffer for each block would fragment the heap between the restored values.
     buffer: Vec<u8>,
     unread: Range<usize>,
     /// The first error. It fails the restore even if the application ignores it.
@@ -142,7 +142,7 @@ impl<'a> SnapshotReader<'a> {
         self.vector(length)
     }
 
-    /// Reads all that is left.
+    /// Reads all remaining bytes.
     ///
     /// # Errors
     /// If the file is damaged.

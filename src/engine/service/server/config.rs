@@ -24,7 +24,7 @@ pub struct ServerConfig {
     pub listen: Option<String>,
     /// How members authenticate each other.
     pub security: Security,
-    /// Takes each event, and must not block. Default: a line on standard error.
+    /// Called for each event, and must not block. Default: prints a line to standard error.
     pub on_event: Arc<dyn Fn(&ServerEvent) + Send + Sync>,
 }
 
@@ -50,17 +50,17 @@ impl fmt::Debug for ServerConfig {
     }
 }
 
-/// How members authenticate each other. Whoever may connect can read and change all data.
+/// How members authenticate each other. Anyone who may connect can read and change all data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Security {
-    /// Not at all, so the server listens only on a loopback address. The default.
+    /// No authentication, so the server listens only on a loopback address. The default.
     Loopback,
-    /// Not at all, on any address.
+    /// No authentication, on any address.
     DangerPlaintext,
-    /// Mutual TLS, with PEM files that are read at the start.
+    /// Mutual TLS, with PEM files that are read at startup.
     Tls {
-        /// The authority that signs all members' certificates, and nobody else's.
+        /// The certificate authority. It must sign all members' certificates, and no others.
         ca: PathBuf,
         /// This member's certificate, for the host of its address.
         certificate: PathBuf,
@@ -69,7 +69,7 @@ pub enum Security {
     },
 }
 
-/// Something worth logging.
+/// An event to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ServerEvent {
@@ -111,7 +111,7 @@ impl fmt::Display for ServerError {
     }
 }
 
-/// The message, because that is what `main` prints.
+/// Prints the message, because `main` reports its error with `Debug`.
 impl fmt::Debug for ServerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

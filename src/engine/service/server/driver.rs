@@ -1,4 +1,4 @@
-//! The task that owns a [`Service`] and carries out its outputs. It decides nothing.
+//! The event loop: a task that owns a [`Service`] and performs its outputs. It has no protocol logic.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{Output, Service, ServiceError, ServiceMachine};
 
-/// The capacity of each input channel, and so the most that one turn takes from it.
+/// The capacity of each input channel, and so the most that one iteration drains from it.
 pub(super) const QUEUE_LENGTH: usize = 1024;
 
 pub(super) type Core<M> = Service<M, Responder<<M as StateMachine>::Reply>>;
@@ -32,7 +32,7 @@ pub(super) struct Driver<M: ServiceMachine> {
     pub(super) transport: Transport,
     pub(super) epoch: Instant,
     pub(super) on_event: Arc<dyn Fn(&ServerEvent) + Send + Sync>,
-    /// The first failure. It is dropped last, which tells that the directory and the port are free.
+    /// The first failure. The sender is dropped last, which signals that the directory and the port are free.
     pub(super) failure: watch::Sender<Option<String>>,
     /// Each task returns the call that completes it.
     pub(super) tasks: JoinSet<Call<M>>,
@@ -51,7 +51,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         while !self.service.is_shut_down {
             let now = Instant::now();
             let timeout = self.service.timeout(now - self.epoch);
-            // Waking early costs less than moving the timer in each turn.
+            // Waking early costs less than resetting the timer in each iteration.
             if timer.is_elapsed() || now + timeout < timer.deadline() {
                 timer.as_mut().reset(now + timeout);
             }
@@ -63,7 +63,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
                 () = &mut timer => {}
                 () = async {}, if timeout.is_zero() => {}
             }
-            // Other tasks add to this turn's batch, and send the last turn's packets.
+            // Yielding lets other tasks add to this iteration's batch, and send the previous one's packets.
             tokio::task::yield_now().await;
             (0..QUEUE_LENGTH).map_while(|_| inbound.try_recv().ok()).for_each(|packet| self.receive(packet));
             (0..QUEUE_LENGTH).map_while(|_| calls.try_recv().ok()).for_each(|call| call(&mut self.service));
@@ -71,7 +71,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
                 self.complete(done);
             }
             while let Some(output) = self.service.poll(self.epoch.elapsed()) {
-                self.carry_out(output);
+                self.perform(output);
             }
         }
         drop((calls, inbound));
@@ -113,7 +113,7 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         }
     }
 
-    fn carry_out(&mut self, output: Output<M, Responder<M::Reply>>) {
+    fn perform(&mut self, output: Output<M, Responder<M::Reply>>) {
         match output {
             Output::Send { to, packet } => {
                 if let Some(address) = self.service.address(to) {

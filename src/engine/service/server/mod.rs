@@ -22,7 +22,7 @@ use self::{
 };
 use crate::{Change, Service, ServiceError, ServiceMachine};
 
-/// A running member, and the group that requests go to: at first `GroupId(1)`.
+/// A handle to a running member. Its requests go to one group, initially `GroupId(1)`.
 ///
 /// Clones are cheap, and the member stops when the last one is dropped. Dropping a request's future does not cancel the request.
 pub struct Server<M: ServiceMachine> {
@@ -32,7 +32,7 @@ pub struct Server<M: ServiceMachine> {
 }
 
 impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'static> Server<M> {
-    /// Starts a member with one group. It does not wait for the others; requests do.
+    /// Starts a member with one group. This call does not wait for the other members; requests do.
     ///
     /// # Errors
     /// Those of [`open`](Self::open), or if the replica's data is missing or beyond repair.
@@ -90,13 +90,13 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         Ok(Self { calls, failure: watcher, group: GroupId(1) })
     }
 
-    /// The same member, with requests going to another group.
+    /// A handle to the same member whose requests go to another group.
     #[must_use]
     pub fn group(&self, group: GroupId) -> Self {
         Self { group, ..self.clone() }
     }
 
-    /// Applies a command at most once, through any number of leaders.
+    /// Applies a command at most once, across any number of leader changes.
     ///
     /// # Errors
     /// See [`ServiceError`]. After `Unknown`, another call may apply it twice.
@@ -105,8 +105,8 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         self.call(|service, group, to| service.propose(group, command, Responder::Reply(to))).await?
     }
 
-    /// The same in a client's session: within the session timeout, a repeated call at any member gets the first reply. Count
-    /// `sequence` up by one. Commands that are in flight together may be applied in any order.
+    /// Proposes in a client session: within the session timeout, a retry at any member gets the first reply. Increment `sequence` by
+    /// one for each command. Concurrent commands may be applied in any order.
     ///
     /// # Errors
     /// See [`ServiceError`].
@@ -145,15 +145,15 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
     /// Starts this member's replica of a new or stored group.
     ///
     /// # Errors
-    /// If it runs already or was removed, or its data is missing or beyond repair.
+    /// If the replica already runs or was removed, or its data is missing or beyond repair.
     pub async fn add_group(&self, group: GroupId, start: Start, machine: M) -> Result<(), ServiceError> {
         self.call(move |service, _, to| service.add_group(group, start, machine, Responder::Done(to))).await?
     }
 
-    /// Deletes this member's replica of a group for good. If the group lives on, first use [`Change::Remove`].
+    /// Permanently deletes this member's replica of a group. If the group continues elsewhere, first use [`Change::Remove`].
     ///
     /// # Errors
-    /// If the group is being added or removed, or the log fails. It waits while the disk is full.
+    /// If the group is being added or removed, or the log fails. The call waits while the disk is full.
     pub async fn remove_group(&self, group: GroupId) -> Result<(), ServiceError> {
         self.call(move |service, _, to| service.remove_group(group, Responder::Done(to))).await?
     }
@@ -176,20 +176,20 @@ impl<M: ServiceMachine<Query: Send, Reply: Send, Snapshot: Send> + Send + 'stati
         self.call(move |service, _, to| _ = to.send(service.address(id).map(str::to_owned))).await.ok()?
     }
 
-    /// Begins to compact the group's log.
+    /// Starts compacting the group's log.
     pub async fn compact(&self) {
         let group = self.group;
         _ = self.calls.send(Box::new(move |service| service.compact(group))).await;
     }
 
-    /// Waits until a replica has failed to recover or to go on, or the member has stopped. Report the error and restart.
+    /// Waits until a replica has failed, in recovery or later, or the member has stopped. Report the error and restart.
     pub async fn failure(&self) -> ServerError {
         let reason =
             self.failure.clone().wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         ServerError::Replica(reason.unwrap_or_else(|| "the member has shut down or panicked".into()))
     }
 
-    /// Transfers all leaderships, ends the pending requests, and frees the directory and the port. Exiting without it is safe.
+    /// Transfers all leaderships, fails the pending requests, and frees the directory and the port. Exiting without this call is safe.
     pub async fn shut_down(&self) {
         let transfers = self.call(|service, _, to| {
             let mut results = Vec::new();

@@ -43,12 +43,12 @@ use super::{Security, ServerConfig, ServerError, ServerEvent};
 const PATH: &str = "/kotoba.service.v1.Member/Send";
 const UNREACHABLE_ADVICE: &str =
     "if it runs, check that both use TLS or neither, and that they trust the same authority";
-/// Further packets for a member are dropped.
+/// The most bytes queued for one member. Further packets are dropped.
 const QUEUE_BYTES_MAX: usize = 2 * PACKET_BYTES_MAX;
 const WINDOW_BYTES: u32 = 8 << 20;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
-/// A connection is given up after this many election timeouts without an answer.
-const PATIENCE: u32 = 3;
+/// A connection is closed after this many election timeouts without a response.
+const TIMEOUT_ELECTIONS: u32 = 3;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
@@ -56,7 +56,7 @@ pub(super) const REPORT_PAUSE: Duration = Duration::from_secs(10);
 pub(super) type Inbound = (u64, Option<Bytes>);
 type Queued = (Bytes, OwnedSemaphorePermit);
 
-/// The listener and the outgoing streams. They end when it is dropped.
+/// The listener and the outgoing streams. Dropping the transport closes them.
 pub(super) struct Transport {
     tls: Option<ClientTlsConfig>,
     election: Duration,
@@ -71,11 +71,11 @@ struct Link {
     space: Arc<Semaphore>,
     task: AbortHandle,
     began: Instant,
-    /// When the last attempt began whose failure is reported.
+    /// The start of the last connection attempt whose failure is reported.
     reported: Instant,
 }
 
-/// Returns the host.
+/// Validates a `host:port` address, and returns the host.
 pub(super) fn parse_address(address: &str) -> Result<String, String> {
     let authority = address
         .parse::<Authority>()
@@ -121,13 +121,13 @@ impl Transport {
         settings.addresses.values().try_for_each(|address| parse_address(address).map(drop))?;
         let mut server = Server::builder()
             .http2_keepalive_interval(Some(election))
-            .http2_keepalive_timeout(Some(PATIENCE * election))
+            .http2_keepalive_timeout(Some(TIMEOUT_ELECTIONS * election))
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);
         let mut tls = None;
         if let Security::Tls { ca, certificate, key } = &config.security {
-            // Tonic's server takes the process's default provider. Without one, rustls installs the only one that is compiled in, and
-            // panics if there are two. An error means that the application has installed its own, which does as well.
+            // Tonic's server uses the process's default provider. Without one, rustls installs the only one that is compiled in, and
+            // panics if there are two. An error means that the application has installed its own, which works too.
             _ = ring::default_provider().install_default();
             let authority = Certificate::from_pem(read_pem(ca).await?);
             let identity = Identity::from_pem(read_pem(certificate).await?, read_pem(key).await?);
@@ -216,7 +216,7 @@ impl Transport {
     }
 }
 
-/// Tries this member's certificate as a server's and as a client's, with a stream of no packets.
+/// Checks this member's certificate in both the server and the client role, by opening an empty stream to itself.
 async fn connect_to_self(
     mut local: SocketAddr,
     tls: ClientTlsConfig,
@@ -225,7 +225,7 @@ async fn connect_to_self(
         local.set_ip(if local.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
     let (_, packets) = mpsc::unbounded_channel();
-    stream(&local.to_string(), Some(tls), HANDSHAKE_TIMEOUT / PATIENCE, packets).await
+    stream(&local.to_string(), Some(tls), HANDSHAKE_TIMEOUT / TIMEOUT_ELECTIONS, packets).await
 }
 
 async fn stream(
@@ -240,10 +240,10 @@ async fn stream(
     };
     let endpoint = endpoint
         .http2_keep_alive_interval(election)
-        .keep_alive_timeout(PATIENCE * election)
+        .keep_alive_timeout(TIMEOUT_ELECTIONS * election)
         .keep_alive_while_idle(true);
     let mut client =
-        tonic::client::Grpc::new(tokio::time::timeout(PATIENCE * election, endpoint.connect()).await??);
+        tonic::client::Grpc::new(tokio::time::timeout(TIMEOUT_ELECTIONS * election, endpoint.connect()).await??);
     client.ready().await?;
     let packets = UnboundedReceiverStream::new(packets).map(without_permit);
     client.client_streaming(Request::new(packets), PathAndQuery::from_static(PATH), RawCodec).await?;
@@ -270,7 +270,7 @@ async fn accept(
     if request.uri().path() != PATH {
         return Ok(Status::unimplemented("this port is for the members of a service").into_http());
     }
-    // A task of its own reports the end also when a broken connection cancels this call.
+    // A separate task reports the end of the stream even if a broken connection cancels this call.
     let receive = service_fn(move |request: Request<Streaming<Bytes>>| {
         let task = tokio::spawn(receive(id, request.into_inner(), inbound.clone()));
         async move {
@@ -336,7 +336,7 @@ impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
-    /// Copies, or one small cached entry would keep the stream's whole buffer.
+    /// Copies the packet, because one small cached entry would otherwise pin the stream's whole buffer.
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         let mut packet = Vec::with_capacity(message.remaining());
         packet.put(message);

@@ -1,4 +1,4 @@
-//! Servers on real ports and files. The simulator's machine `services` has the protocol under faults.
+//! Servers on real ports and files. The simulator's machine `services` tests the protocol under faults.
 
 use std::{fs, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
 
@@ -43,14 +43,14 @@ impl StateMachine for Sum {
     }
 }
 
-struct Site {
+struct TestCluster {
     directory: TempDir,
     addresses: Vec<String>,
     founders: u64,
 }
 
-impl Site {
-    /// Each test has its own ports from `base` on, below those that the system hands out.
+impl TestCluster {
+    /// Each test has its own ports from `base` on, below the ephemeral range.
     fn new(base: u16, founders: u64) -> Self {
         let free =
             (base..).map(|port| format!("127.0.0.1:{port}")).filter(|it| TcpListener::bind(it).is_ok());
@@ -67,7 +67,7 @@ impl Site {
         config
     }
 
-    async fn found(&self, security: &Security) -> Vec<Server<Sum>> {
+    async fn start_founders(&self, security: &Security) -> Vec<Server<Sum>> {
         let mut servers = Vec::new();
         for mut config in (1..=self.founders).map(|id| self.config(id)) {
             config.security = security.clone();
@@ -76,7 +76,7 @@ impl Site {
         servers
     }
 
-    /// An authority, a certificate and its key, as Windows saves text.
+    /// Writes a CA, a certificate and its key, with a byte order mark and CRLF as on Windows.
     fn certificates(&self, name: &str, edit: fn(&mut CertificateParams)) -> [PathBuf; 3] {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -101,8 +101,8 @@ impl Site {
 async fn a_new_directory_is_closed_to_other_accounts() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let site = Site::new(17_900, 1);
-    let config = site.config(1);
+    let cluster = TestCluster::new(17_900, 1);
+    let config = cluster.config(1);
     let server = Server::<Sum>::open(config.clone()).await.unwrap();
     assert_eq!(fs::metadata(&config.directory).unwrap().permissions().mode() & 0o777, 0o700);
     server.shut_down().await;
@@ -110,17 +110,17 @@ async fn a_new_directory_is_closed_to_other_accounts() {
 
 #[tokio::test]
 async fn three_members_with_tls_become_five_and_refuse_strangers() {
-    let site = Site::new(17_100, 3);
-    let [ca, certificate, key] = site.certificates("own", |_| {});
+    let cluster = TestCluster::new(17_100, 3);
+    let [ca, certificate, key] = cluster.certificates("own", |_| {});
     let tls = Security::Tls { ca: ca.clone(), certificate, key };
-    let mut servers = site.found(&tls).await;
+    let mut servers = cluster.start_founders(&tls).await;
     let first = servers[0].propose_once("client", 1, vec![0; 5 << 20]).await.unwrap();
     for id in [4, 5] {
-        let mut config = site.config(id);
+        let mut config = cluster.config(id);
         config.security = tls.clone();
         servers.push(Server::start(config, Start::Join, Sum(0)).await.unwrap());
         servers[id as usize - 3]
-            .change(Change::AddVoter(ReplicaId(id), site.addresses[id as usize].clone()))
+            .change(Change::AddVoter(ReplicaId(id), cluster.addresses[id as usize].clone()))
             .await
             .unwrap();
     }
@@ -133,10 +133,10 @@ async fn three_members_with_tls_become_five_and_refuse_strangers() {
         assert_eq!(servers[count % 4].read(()).await.unwrap().value, first.value + count);
     }
 
-    let [both, certificate, key] = site.certificates("foreign", |_| {});
+    let [both, certificate, key] = cluster.certificates("foreign", |_| {});
     fs::write(&both, [&ca, &both].map(|path| fs::read(path).unwrap()).concat()).unwrap();
     for (id, security) in [(6, Security::Loopback), (7, Security::Tls { ca: both, certificate, key })] {
-        let (mut config, (events, mut seen)) = (site.config(id), mpsc::unbounded_channel());
+        let (mut config, (events, mut seen)) = (cluster.config(id), mpsc::unbounded_channel());
         (config.security, config.on_event) =
             (security, Arc::new(move |event: &ServerEvent| _ = events.send(event.clone())));
         let _stranger = Server::start(config, Start::Join, Sum(0)).await.unwrap();
@@ -150,9 +150,9 @@ async fn three_members_with_tls_become_five_and_refuse_strangers() {
 
 #[tokio::test]
 async fn a_removal_waits_an_election_timeout_for_the_voters_that_would_remain() {
-    let site = Site::new(17_700, 3);
+    let cluster = TestCluster::new(17_700, 3);
     let start = async |id| {
-        let mut config = site.config(id);
+        let mut config = cluster.config(id);
         config.settings.host.timing.election = Duration::from_secs(4);
         Server::start(config.clone(), config.settings.bootstrap(), Sum(0)).await.unwrap()
     };
@@ -169,14 +169,14 @@ async fn a_removal_waits_an_election_timeout_for_the_voters_that_would_remain() 
 
 #[tokio::test]
 async fn a_survivor_becomes_a_new_cluster_beside_the_old_majority() {
-    let site = Site::new(17_200, 3);
-    let servers = site.found(&Security::Loopback).await;
+    let cluster = TestCluster::new(17_200, 3);
+    let servers = cluster.start_founders(&Security::Loopback).await;
     let first = servers[0].propose_once("client", 1, "one").await.unwrap();
     servers[0].read(()).await.unwrap();
     servers[0].shut_down().await;
     assert_eq!(servers[0].propose("late").await, Err(ServiceError::NotHere));
 
-    let (old, mut new) = (site.config(1), site.config(1));
+    let (old, mut new) = (cluster.config(1), cluster.config(1));
     new.directory.set_file_name("recovered");
     new.settings = Settings::new("recovered", ReplicaId(1), old.settings.addresses.clone());
     let mut survivor =
@@ -203,7 +203,7 @@ async fn a_survivor_becomes_a_new_cluster_beside_the_old_majority() {
 
 #[tokio::test]
 async fn a_bad_start_names_its_cause_and_frees_the_port_and_the_directory() {
-    let site = Site::new(17_300, 1);
+    let cluster = TestCluster::new(17_300, 1);
     type Mistake = fn(&mut ServerConfig);
     let mistakes: [(Mistake, &str); 9] = [
         (|_| {}, "log is missing"),
@@ -223,27 +223,27 @@ async fn a_bad_start_names_its_cause_and_frees_the_port_and_the_directory() {
         ),
     ];
     for (mistake, expected) in mistakes {
-        let mut config = site.config(1);
+        let mut config = cluster.config(1);
         mistake(&mut config);
         let error = Server::start(config, Start::Resume, Sum(0)).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    assert_eq!(site.found(&Security::Loopback).await[0].read(()).await.unwrap().value, 0);
+    assert_eq!(cluster.start_founders(&Security::Loopback).await[0].read(()).await.unwrap().value, 0);
 }
 
 #[tokio::test]
 async fn a_certificate_that_others_would_refuse_stops_the_start() {
-    let site = Site::new(17_500, 1);
+    let cluster = TestCluster::new(17_500, 1);
     let mistakes: [fn(&mut CertificateParams); 4] = [
         |it| it.subject_alt_names.clear(),
         |it| it.not_after = rcgen::date_time_ymd(2001, 1, 1),
         |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
         |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth],
     ];
-    let mut config = site.config(1);
-    config.listen = Some(site.addresses[1].replace("127.0.0.1", "0.0.0.0"));
+    let mut config = cluster.config(1);
+    config.listen = Some(cluster.addresses[1].replace("127.0.0.1", "0.0.0.0"));
     let mut open = |edit| {
-        let [ca, certificate, key] = site.certificates("own", edit);
+        let [ca, certificate, key] = cluster.certificates("own", edit);
         config.security = Security::Tls { ca, certificate, key };
         Server::<Sum>::open(config.clone())
     };
@@ -256,8 +256,8 @@ async fn a_certificate_that_others_would_refuse_stops_the_start() {
 
 #[tokio::test]
 async fn a_command_may_await_and_a_query_that_panics_fails_alone() {
-    let site = Site::new(17_600, 1);
-    let server = site.found(&Security::Loopback).await.remove(0);
+    let cluster = TestCluster::new(17_600, 1);
+    let server = cluster.start_founders(&Security::Loopback).await.remove(0);
     server.propose([0; UNREADABLE]).await.unwrap();
     assert!(
         matches!(server.read(()).await, Err(ServiceError::Refused(reason)) if reason.contains("panicked"))
@@ -268,8 +268,8 @@ async fn a_command_may_await_and_a_query_that_panics_fails_alone() {
 
 #[tokio::test]
 async fn bad_requests_are_refused_and_a_panic_stops_only_its_group() {
-    let site = Site::new(17_400, 1);
-    let server = site.found(&Security::Loopback).await.remove(0);
+    let cluster = TestCluster::new(17_400, 1);
+    let server = cluster.start_founders(&Security::Loopback).await.remove(0);
     for (client, sequence, bytes) in
         [("", 1, 1), (&"x".repeat(257), 1, 1), ("client", u64::MAX, 1), ("client", 1, 32 << 20)]
     {
@@ -280,7 +280,7 @@ async fn bad_requests_are_refused_and_a_panic_stops_only_its_group() {
     }
     for change in [
         Change::Remove(ReplicaId(1)),
-        Change::AddLearner(ReplicaId(1), site.addresses[1].clone()),
+        Change::AddLearner(ReplicaId(1), cluster.addresses[1].clone()),
         Change::AddVoter(ReplicaId(2), "no port".into()),
         Change::TransferLeadership(None),
     ] {
@@ -288,7 +288,7 @@ async fn bad_requests_are_refused_and_a_panic_stops_only_its_group() {
     }
     let other = server.group(GroupId(2));
     assert_eq!(other.read(()).await, Err(ServiceError::NotHere));
-    server.add_group(GroupId(2), site.config(1).settings.bootstrap(), Sum(0)).await.unwrap();
+    server.add_group(GroupId(2), cluster.config(1).settings.bootstrap(), Sum(0)).await.unwrap();
     assert_eq!(other.propose("panic").await, Err(ServiceError::Unknown));
     assert!(server.failure().await.to_string().contains("panicked"));
     server.remove_group(GroupId(2)).await.unwrap();
@@ -296,7 +296,7 @@ async fn bad_requests_are_refused_and_a_panic_stops_only_its_group() {
 
     drop((server, other));
     for _ in 0..6000 {
-        if Disks::directory(site.config(1).directory).is_ok() {
+        if Disks::directory(cluster.config(1).directory).is_ok() {
             return;
         }
         sleep(Duration::from_millis(10)).await;
