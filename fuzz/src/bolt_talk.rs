@@ -1,7 +1,7 @@
-//! One connection of Bolt, between a client that sends anything and an embedder that answers when and how it likes.
+//! Fuzzes one Bolt connection, between a client that sends arbitrary bytes and an embedder that answers in any way at any time.
 //!
-//! Nothing may panic. Nothing but a log-on is asked of the embedder before one has worked, and nothing that does not fit what
-//! is open. Each message gets one answer, in order. Parameters that are sent back as a row mean the same when they come again.
+//! Nothing may panic. The embedder gets only log-on requests until one succeeds, and only requests that fit the connection's state. Each
+//! message gets one reply, in order. Parameters survive a round trip through a result row.
 
 mod client;
 mod embedder;
@@ -107,7 +107,7 @@ fn check_answers(connection: &Connection, sent: &[u8], output: &[u8], reached: &
     if !connection.is_closed() {
         assert_eq!(connection.is_within_message(), is_cut);
         reached.reach_if(is_cut, "half a message");
-        // One that is too long is answered before its end.
+        // An oversized message is answered before its end arrives.
         assert!((asked.len()..=asked.len() + usize::from(is_cut)).contains(&answered), "{answered} answers");
         assert!(connection.has_room(), "all is answered, and nothing more would be read");
     }

@@ -1,4 +1,4 @@
-//! Bytes as a list of choices. When they run out every choice is the first one.
+//! Reads bytes as a sequence of choices. Once they run out, every choice is the first.
 
 use arbitrary::Unstructured;
 
@@ -21,7 +21,7 @@ impl<'a> Choices<'a> {
         self.0.int_in_range(0..=end - 1).unwrap_or(0)
     }
 
-    /// A place in a list of this length, which is not empty.
+    /// An index into a nonempty list of this length.
     pub(crate) fn place(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).expect("below a length")
     }

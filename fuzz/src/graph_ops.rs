@@ -1,4 +1,4 @@
-//! The graph's state machine against a naive twin.
+//! Differential fuzzing of the graph's state machine against a naive reference model, the twin.
 //!
 //! The input chooses a log: operations of all six kinds on few entities, under few sessions, with repeats,
 //! reused ids, acknowledgements, garbage, markers, and gaps long enough to end sessions. Applied entry by
@@ -164,7 +164,7 @@ impl State {
         let mut rest = log;
         while !rest.is_empty() {
             let most = rest.len().min(40);
-            // Choices that are over make one batch of each entry; so take many instead.
+            // Exhausted choices would give batches of one entry, so take the largest instead.
             let size = if choices.are_over() { most } else { 1 + choices.place(most) };
             let applied = self.apply(&rest[..size]).len();
             assert!(applied > 0, "a batch gets on");

@@ -1,4 +1,4 @@
-//! What the fuzz targets do, as plain functions of bytes.
+//! The fuzz targets, as plain functions of bytes.
 //!
 //! A target's body reads its input as a list of choices, drives a part of the product with them and
 //! asserts what must hold. It knows nothing of libFuzzer: `fuzz_targets/` makes a program of each
@@ -9,9 +9,9 @@
 //! | target | drives | against |
 //! |---|---|---|
 //! | [`raft_step`] | one `raft::Replica` | the contract: no promise before its write |
-//! | [`wire_decode`] | every decoder of bytes that a remote or a disk chose | encoding again |
+//! | [`wire_decode`] | every decoder of bytes from the network or a disk | round trips |
 //! | [`wal_recover`] | recovery of the log, from damaged and forged disks | everything that was ever written |
-//! | [`graph_ops`] | the graph's state machine, sessions, snapshots | a naive twin |
+//! | [`graph_ops`] | the graph's state machine, sessions, snapshots | a naive reference model |
 //! | [`world`] | a cluster in the simulator's world | all of the simulator's checks |
 //! | [`bolt_talk`] | one `bolt::Connection` | one answer to each message; values come back as they were sent |
 //! | [`cypher_run`] | the parser, planner and executor | resource limits, counters, a second plan |
@@ -174,7 +174,7 @@ mod tests {
         }
     }
 
-    /// An input that says nothing is one like any other.
+    /// The empty input is valid too.
     #[test]
     fn no_input_at_all_passes() {
         for target in TARGETS {

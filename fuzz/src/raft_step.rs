@@ -1,10 +1,9 @@
-//! One replica among liars.
+//! Fuzzes one Raft replica against Byzantine peers.
 //!
-//! The input chooses what the replica hears, in which order its writes reach the disk and are reported,
-//! and when it crashes. The embedder is the one of the product's own tests: it keeps the contract, but
-//! reports late, out of order, twice, and what was never asked for; the remotes keep nothing. After every
-//! step the replica's own invariants hold (they are assertions), and so does `promises`. Now and then a clone is given the same
-//! input, and must do and become the same.
+//! The input chooses the messages that the replica receives, the order in which its writes become durable and are reported, and its
+//! crashes. The embedder is that of the product's own tests. It keeps the contract, but its completions may be late, reordered, duplicated
+//! or spurious. Peers follow no rules. After every step the replica's assertions and the checks in `promises` must hold. Now and then a
+//! clone gets the same input, and must give the same outputs and state.
 
 mod message;
 mod promises;
@@ -56,9 +55,9 @@ pub const SITUATIONS: &[&str] = &[
 
 const OWN: ReplicaId = ReplicaId(1);
 const STEPS_MAX: usize = 600;
-/// One action in so many is repeated on a clone, which costs far more than the action.
+/// One action in this many is repeated on a clone, which costs far more than the action.
 const CLONE_EVERY: usize = 32;
-/// Bounds that are met all the time.
+/// Limits that are hit all the time.
 const TINY: Limits = Limits {
     append_bytes: 8,
     append_entries: 1,
@@ -160,7 +159,7 @@ impl Victim {
 
     fn start(&mut self) {
         let now = self.now();
-        // Restart is a function of the disk: what an honest embedder wrote is always taken up again.
+        // A restart depends only on the disk, and must accept whatever a correct embedder wrote.
         self.shell.start(now).expect("a replica takes up what its disk holds");
         self.promises.restarted(&self.shell);
     }
@@ -193,7 +192,7 @@ impl Victim {
         }
     }
 
-    /// Hands an action to the replica, and checks what came of it.
+    /// Applies an action to the replica, and checks the result.
     fn act(&mut self, action: Action) {
         let now = self.now();
         self.actions += 1;
@@ -247,7 +246,7 @@ impl Victim {
         self.act(Action::Hear(wire));
     }
 
-    /// Nothing reaches the disk behind a write that failed.
+    /// Nothing reaches the disk after a failed write.
     fn may_write(&self) -> bool {
         self.shell.writes_pending() > 0 && self.shell.replica().status().role.role != RoleKind::Faulted
     }
@@ -285,7 +284,7 @@ impl Victim {
         }
     }
 
-    /// A completion that is repeated, of an earlier life, or was never asked for.
+    /// Reports a completion that is a duplicate, from an earlier incarnation, or spurious.
     fn report_nothing(&mut self, choices: &mut Choices<'_>) {
         let before = self.shell.replica().clone();
         let boot = BootEpoch(self.shell.boots);
@@ -352,7 +351,7 @@ impl Victim {
 
     fn apply(&mut self, choices: &mut Choices<'_>) {
         let _applied = self.shell.apply();
-        // Behind a write that failed nothing reaches the disk, a snapshot's state neither.
+        // After a failed write nothing reaches the disk, not even a snapshot's state.
         let fails = self.shell.replica().status().role.role == RoleKind::Faulted;
         if choices.once_in(2) && !fails {
             self.shell.sync_state();
@@ -380,7 +379,7 @@ impl Victim {
         let position = snapshot.meta.position;
         let input = match choices.below(8) {
             0 => Input::SnapshotDamaged(position),
-            // Of a snapshot that is no longer of use, or less than there is.
+            // A report for an obsolete snapshot, or for less than was stored.
             1 => Input::ChunkStored { position: self.arrived[0].0.meta.position, next_offset: stored },
             2 => Input::ChunkStored { position, next_offset: choices.below(stored.saturating_add(1)) },
             _ => Input::ChunkStored { position, next_offset: stored },
@@ -401,7 +400,7 @@ impl Victim {
         self.act(Action::Input(input));
     }
 
-    /// Everything an honest group would do to make this replica lead.
+    /// Sends everything that a correct group would send to elect this replica.
     fn elect(&mut self, choices: &mut Choices<'_>) {
         self.act(Action::Input(Input::Campaign));
         self.settle();

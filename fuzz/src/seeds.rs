@@ -1,8 +1,7 @@
-//! Where the checked-in seeds come from.
+//! Generates the checked-in seed corpus.
 //!
-//! Candidates are valid encodings, whatever a fuzzer has found, the shortest first, and pseudo-random bytes; of these
-//! those are kept that reach something no earlier one does. `cargo run --example seeds` writes them, and
-//! keeps those with a name: examples and regression cases.
+//! Candidates are valid encodings, a fuzzer's findings (shortest first), and pseudo-random bytes. Those that reach a new situation are
+//! kept. `cargo run --example seeds` writes them, and keeps the named ones: examples and regression cases.
 
 use std::{fs, io, path::Path};
 
@@ -35,7 +34,7 @@ pub fn choose(target: &Target, kept: &[Vec<u8>], found: Vec<Vec<u8>>) -> Vec<Vec
     // Every valid encoding is a seed; of the others, those that reach more.
     let mut reached = Situations::default();
     made.iter().chain(kept).for_each(|input| reached.merge(&(target.run)(input)));
-    // What a fuzzer found reaches more than chance does, and is tried before it.
+    // A fuzzer's findings reach more than random bytes, so they are tried first.
     let mut seeds = made;
     for input in shortest_first(found).into_iter().chain((0..RANDOM_INPUTS).map(random)) {
         if input.len() > target.bytes_max {

@@ -1,10 +1,9 @@
-//! Recovery of the log from a disk that broke.
+//! Fuzzes recovery of the write-ahead log from a damaged disk.
 //!
-//! The real writer lives through what the input chooses (`history`), on a disk that crashes, fills up and
-//! fails; each time the log is opened in that life, exactly what was acknowledged comes back. Then the
-//! disk is broken (`damage`) or forged (`forge`), and the log is opened once more. It opens or refuses
-//! with a typed error, and by how much was broken, `check` says what must hold of it. Whatever opened
-//! goes on: it takes another group, and opens again as it was.
+//! The real writer runs the operations that the input chooses (`history`), on a disk that crashes, fills up and fails. Each reopening must
+//! recover exactly what was acknowledged. Then the disk is damaged (`damage`) or forged (`forge`), and the log is opened once more. It must
+//! open or return a typed error, and `check` has the guarantees for each extent of damage. A log that opened must accept another group, and
+//! reopen unchanged.
 
 mod check;
 mod damage;
@@ -39,7 +38,7 @@ pub const SITUATIONS: &[&str] = &[
     "entries that cannot be read",
 ];
 
-/// Lets a log live, breaks its disk, and opens it.
+/// Writes a log, damages its disk, and opens it.
 pub fn run(bytes: &[u8]) -> Situations {
     let mut situations = Situations::default();
     let mut choices = Choices::new(bytes);
@@ -103,7 +102,7 @@ fn goes_on(
     };
     let written = writer.write(&[write]);
     if extent == Extent::Forged {
-        // A forged number may be the last there is.
+        // A forged counter may be at its maximum.
         return;
     }
     written.expect("a log that opened takes another group");

@@ -1,9 +1,8 @@
-//! Every decoder of bytes that a remote or a disk chose.
+//! Fuzzes every decoder of bytes from the network or a disk.
 //!
-//! The first byte of an input picks the decoder, the rest is what it is given; where a checksum would keep
-//! the fuzzer out, the input says what is behind it and the right one is put there. Whatever decodes must
-//! survive being encoded again, in the formats that promise it to the same bytes, and what follows in the
-//! product (the core, an import, a command applied) must bear with it.
+//! The first byte of an input picks the decoder, and the rest is its input. Where a checksum would block the fuzzer, the correct one is
+//! computed. Whatever decodes must survive a round trip, to the same bytes in canonical formats. Its consumer in the product (the core, an
+//! import, a state machine) must tolerate it.
 
 mod log;
 mod meta;
@@ -66,13 +65,13 @@ pub enum Decoder {
     Block,
     /// A group's members.
     Configuration,
-    /// A structure of the write-ahead log, with a right checksum.
+    /// A structure of the write-ahead log, with a valid checksum.
     Log,
     /// A snapshot as it is.
     Snapshot,
-    /// A snapshot of changed rows, with right checksums.
+    /// A snapshot of changed rows, with valid checksums.
     Rows,
-    /// A command of the meta group behind its length, and the group's state.
+    /// A length-prefixed command of the meta group, and the group's state.
     Meta,
     /// A CID's text or bytes.
     Cid,

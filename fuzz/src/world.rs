@@ -1,9 +1,8 @@
-//! A whole cluster in the simulator's world, of which the bytes are the schedule.
+//! Fuzzes a whole simulated cluster, with the input as its schedule.
 //!
-//! The first byte says what is replicated, the others are the choices of a run of a few simulated
-//! seconds: faults, clients, delays. Every check of the simulator is on, and a core of hosts must serve
-//! and all members must agree in the end. `kotoba_sim::fuzzed` reads the bytes, and the simulator's own
-//! program reads them too, so that what is found here can be watched, recorded and made small there.
+//! The first byte selects the state machine, and the rest are the choices of a short run: faults, clients, delays. All of the simulator's
+//! checks run, including liveness and convergence. `kotoba_sim::fuzzed` decodes the input for the simulator's commands too, so findings can
+//! be replayed, recorded and shrunk there.
 
 use std::sync::Once;
 
@@ -40,7 +39,7 @@ static SETUP: Once = Once::new();
 /// Runs a cluster.
 ///
 /// # Panics
-/// Where a check fails.
+/// If a check fails.
 pub fn run(bytes: &[u8]) -> Situations {
     SETUP.call_once(runner::silence_panics);
     let outcome = fuzzed::run(bytes);

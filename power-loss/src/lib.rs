@@ -1,1 +1,1 @@
-//! What a graph store leaves on the disk when the power fails: see `tests/store`.
+//! Power-loss tests of the graph stores: see `tests/store`.

@@ -1,8 +1,7 @@
-//! What may be lost for good: the map of what must stay whole, so that what has to be recoverable is.
+//! The fault atlas: limits permanent data loss to what every group can recover from.
 //!
-//! Any number of hosts may lose or spoil what their disks hold, at once and in the middle of changes
-//! of members, as long as every group can go on and replace what it lost. Nothing else is promised
-//! by a quorum, so nothing else is spared.
+//! Any number of hosts may lose or corrupt their disks, at once and during membership changes, as long as every group can make progress and
+//! replace what it lost. A quorum guarantees no more than that, so nothing else is spared.
 
 use kotoba_db_cluster::{
     raft::{Configuration, ConfigurationEntry, Index, Position, ReplicaId},
@@ -11,26 +10,26 @@ use kotoba_db_cluster::{
 
 use crate::choice::{Chooser, Topic};
 
-/// The members of a group that may be in force.
+/// The configurations of a group that may be in effect.
 #[derive(Clone, Debug)]
 pub struct InForce {
-    /// The last that are committed.
+    /// The latest committed configuration.
     committed: Configuration,
-    /// All that were written behind them, to whatever log.
+    /// Later configurations that were written to any log.
     written: Vec<(Position, Configuration)>,
     /// The last entry that is known to be committed.
     last: Index,
 }
 
 impl InForce {
-    /// Only these are.
+    /// Starts with one committed configuration.
     #[must_use]
     pub fn new(ConfigurationEntry { index, configuration }: ConfigurationEntry) -> Self {
         Self { committed: configuration, written: Vec::new(), last: index }
     }
 
-    /// Entries are written to some log. Members among them count from now on, also where they are
-    /// truncated later: not every disk may know of that.
+    /// Records entries written to any log. Their configurations count from now on, even if truncated later, since other disks may keep
+    /// them.
     pub fn wrote(&mut self, entries: &[Entry]) {
         let changes = entries.iter().filter(|entry| entry.kind == EntryKind::Configuration);
         for entry in changes.filter(|entry| entry.index > self.last) {
@@ -41,7 +40,7 @@ impl InForce {
         }
     }
 
-    /// An entry is committed: whatever else was written there, or before, is void.
+    /// Records a committed entry, which voids all other configurations written at or before its index.
     pub fn committed(&mut self, entry: Position) {
         if entry.index <= self.last {
             return;
@@ -57,48 +56,48 @@ impl InForce {
         std::iter::once(&self.committed).chain(self.written.iter().map(|(_, members)| members))
     }
 
-    /// Those that are known to be committed.
+    /// The latest configuration that is known to be committed.
     #[must_use]
     pub fn committed_members(&self) -> &Configuration {
         &self.committed
     }
 
-    /// Whether the members are fine, whichever are in force.
+    /// Whether the predicate holds for every configuration that may be in effect.
     pub fn are(&self, fine: impl FnMut(&Configuration) -> bool) -> bool {
         self.all().all(fine)
     }
 
-    /// Whether replicas that are alive are a quorum, whichever members are in force.
+    /// Whether the live replicas are a quorum in every configuration that may be in effect.
     pub fn have_quorum(&self, is_alive: impl Fn(ReplicaId) -> bool) -> bool {
         self.all().flat_map(|members| [&members.voters, &members.outgoing]).all(|half| {
             half.is_empty() || 2 * half.iter().filter(|voter| is_alive(**voter)).count() > half.len()
         })
     }
 
-    /// Whether the group gets by, whichever members are in force: see [`gets_by`].
+    /// Whether the group can recover in every configuration that may be in effect: see [`gets_by`].
     pub fn get_by(&self, wanted: &[ReplicaId], is_sound: impl Fn(ReplicaId) -> bool) -> bool {
         self.all().all(|members| gets_by(members, wanted, &is_sound))
     }
 
-    /// Whether one of the voters that are committed is like that.
+    /// Whether the predicate holds for any voter of the committed configuration.
     pub fn any_voter(&self, is_so: impl FnMut(&ReplicaId) -> bool) -> bool {
         self.committed.voters.iter().any(is_so)
     }
 }
 
-/// Whether enough of the full replicas are there, beside witnesses.
+/// Whether a group with witnesses has enough full replicas available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// Whatever is committed is held by one that is there, and something new can be.
+    /// Every committed entry is on an available full replica, and new entries can commit.
     Enough,
-    /// A lone copy may be missing.
+    /// The only copies of a committed entry may be unavailable.
     Doubtful,
     /// Nothing can be committed.
     TooFew,
 }
 
 impl Copies {
-    /// How it is where these replicas are there.
+    /// Classifies a configuration, given which replicas are available.
     pub fn of(members: &Configuration, is_there: impl Fn(ReplicaId) -> bool) -> Self {
         let mut copies = Self::Enough;
         for half in [&members.voters, &members.outgoing] {
@@ -108,7 +107,7 @@ impl Copies {
             if there + missing == half.len() {
                 continue;
             }
-            // What is committed is on so many of them.
+            // A committed entry is on at least this many full replicas.
             let copies_needed = members.copies_needed();
             if there < copies_needed {
                 return Self::TooFew;
@@ -121,8 +120,7 @@ impl Copies {
     }
 }
 
-/// Draws hosts that are `enough` together, and of which none can be spared. Nothing where not even all
-/// are enough.
+/// Draws a *core*: a minimal set of hosts that satisfies `enough`. Returns `None` if not even all hosts do.
 pub fn draw_core<H: Copy>(
     choices: &mut Chooser,
     mut core: Vec<H>,
@@ -131,7 +129,7 @@ pub fn draw_core<H: Copy>(
     if !enough(&core) {
         return None;
     }
-    // A random order; the calm one is that of their numbers.
+    // Shuffle. The calm order is by host number.
     for last in (1..core.len()).rev() {
         let drawn = choices.below(Topic::Core, 0, last as u64 + 1);
         core.swap(last, last - usize::try_from(drawn).expect("few hosts"));
@@ -147,20 +145,17 @@ pub fn draw_core<H: Copy>(
     Some(core)
 }
 
-/// Whether a group gets by in a configuration that may be in force, and in each that follows on the way
-/// to the `wanted` voters.
+/// Whether a group keeps a healthy quorum in this configuration, and in each later one on the way to the `wanted` voters.
 ///
-/// Its sound voters that shall stay must be more than all unsound replicas that vote or may come to
-/// vote. Then a majority is sound now; and it stays so whatever operators do next, because they only
-/// add replicas that are counted here already, or sound ones, and only take out voters that are
-/// not wanted. That is more than the steps of one operator need, and holds for several who do not wait
-/// for each other. Voters that are being left go all at once: of them a majority is enough.
+/// The healthy voters that are to stay must outnumber all unhealthy replicas that vote or may be promoted. Then a majority is healthy now,
+/// and stays so: operators only add replicas that are healthy or already counted here, and only remove unwanted voters. That is stricter
+/// than one operator needs, and also holds for concurrent ones. Outgoing voters leave all at once, so a majority of them is enough.
 pub fn gets_by(members: &Configuration, wanted: &[ReplicaId], is_sound: impl Fn(ReplicaId) -> bool) -> bool {
     let Configuration { voters, outgoing, learners, .. } = members;
     let staying = voters.iter().filter(|voter| wanted.contains(voter) && is_sound(**voter)).count();
     let to_come = wanted.iter().filter(|replica| !voters.contains(replica) && !learners.contains(replica));
     let lost = voters.iter().chain(learners).chain(to_come).filter(|replica| !is_sound(**replica));
-    // What witnesses vouch for is on few disks, and whoever learns may soon be one of them.
+    // With witnesses, payloads are on few disks, and any full learner may soon be one of those.
     let full =
         lost.clone().chain(outgoing.iter().filter(|voter| !is_sound(**voter) && !voters.contains(voter)));
     let full = full.filter(|replica| !members.is_witness(**replica)).count();
@@ -239,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_voter_that_shall_go_does_not_make_up_for_a_lost_one() {
-        // 3 shall go, 4 and 5 were lost and have successors: without 3 the others are no majority.
+        // 3 is to be removed, and 4 and 5 were lost and have replacements. Without 3 the others are no majority.
         let five = [1, 2, 3, 4, 5];
         assert!(gets_by_without(&five, (&[], &[]), &[1, 2, 3, 6, 7], &[4, 5]));
         assert!(!gets_by_without(&five, (&[], &[]), &[1, 2, 6, 7], &[4, 5]));

@@ -1,46 +1,46 @@
-//! What must hold. One file for each property, with the paper's name for it.
+//! The safety and liveness checks. Each property has one module, named as in the literature.
 //!
-//! | check | says | looked at |
+//! | check | property | checked at |
 //! |---|---|---|
 //! | [`election_safety`] | at most one leader per term (Raft paper, section 5.2) | every change of role |
 //! | [`vote_quorum`] | a leader has the votes of a majority, in a joint configuration of each half (5.2; thesis, 4.3) | every election |
 //! | [`log_matching`] | logs that hold the same position are equal up to it (5.3) | every append |
 //! | [`leader_completeness`] | a leader holds everything committed before its term (5.4) | every election |
-//! | [`state_machine_safety`] | one log: what is committed, applied and held as state is the same everywhere (5.4.3) | every commit and apply |
-//! | [`commit_durability`] | what is committed is on the disks of a quorum of the configuration in force | every commit of a leader |
+//! | [`state_machine_safety`] | all replicas commit and apply the same entries, and reach the same state (5.4.3) | every commit and apply |
+//! | [`commit_durability`] | a committed entry is durable on a quorum of the current configuration | every commit of a leader |
 //! | [`current_term_commit`] | a leader commits by counting replicas of an entry of its own term only (5.4.2) | every commit of a leader |
-//! | [`later_terms`] | whoever hears of a later term adopts it, and leaders of an earlier one are told (5.1) | every message |
-//! | [`stickiness`] | a leader stays, whoever asks for votes (thesis, 4.2.3) | every request for a vote |
-//! | [`pre_vote`] | who has a majority's word stands, the word means a vote (thesis, 9.6), and who is needed stands as well (4.2.2) | every pre-vote and its answers |
-//! | [`transfer`] | a leader that hands over takes nothing new, and its successor lacks nothing (thesis, 3.10) | every proposal, every wish of a leader |
-//! | [`promise`] | no vote, acknowledgement or term leaves before it is durable | every message |
+//! | [`later_terms`] | a replica adopts any later term that it sees, and tells stale leaders of it (5.1) | every message |
+//! | [`stickiness`] | vote requests do not depose a leader (thesis, 4.2.3) | every vote request |
+//! | [`pre_vote`] | a quorum starts an election, a grant implies a vote (thesis, 9.6), a needed non-voter runs (4.2.2) | every pre-vote |
+//! | [`transfer`] | a transferring leader takes no proposals, its target is caught up (thesis, 3.10) | every proposal and `TimeoutNow` |
+//! | [`promise`] | no vote, acknowledgement or term is sent before it is durable | every message |
 //! | [`monotonicity`] | term, commit and applied only rise; purged ≤ applied ≤ committed ≤ last | every step |
-//! | [`quorum_intersection`] | quorums of neighbouring configurations share a voter (thesis, 4.1) | every change of members |
-//! | [`members_in_force`] | the members that count are those of the newest configuration in the log (thesis, 4.1) | every change of members, every start |
-//! | [`member_changes`] | a leader changes members one committed step at a time (thesis, 4.1) | every change of members |
-//! | [`recovery`] | a restart finds what the disk was told, or says what is damaged | every restart |
+//! | [`quorum_intersection`] | quorums of consecutive configurations share a voter (thesis, 4.1) | every configuration change |
+//! | [`members_in_force`] | a replica uses the newest configuration in its log (thesis, 4.1) | every configuration change and start |
+//! | [`member_changes`] | a leader changes members one committed step at a time (thesis, 4.1) | every configuration change |
+//! | [`recovery`] | a restart finds every acknowledged write, or reports the damage | every restart |
 //! | `durability` | what a replica counts as durable is on its disk (reported as `promise`) | every completed write |
 //! | `log_forks` | a copy of the log survives crashes, I/O errors and losses (`recovery`), and frees old segments (`bounds`) | a sample of the batches |
-//! | [`lost_acknowledgements`] | an acknowledgement stands, unless a disk forgot what it was about (5.4) | every answer to an append |
-//! | [`replay`] | a core given the same inputs does the same | every run of the whole program |
-//! | [`resending`] | what was sent is sent again at a pace | every part of a snapshot, all entries |
-//! | [`retention`] | a log keeps no more for followers than there is room for | every compaction |
-//! | [`answers`] | every request is answered once, also with a refusal | every step |
-//! | [`hibernation`] | a group hibernates when all have everything, and under a leader that lives | every silence |
-//! | [`read_index`] | a read covers what was committed before it was asked for (thesis, 6.4) | every read a replica serves |
-//! | [`lease`] | while a leader holds a lease, nobody leads a later term (thesis, 6.4.1) | every step of a leader |
+//! | [`lost_acknowledgements`] | a match index only falls if the follower's disk lost data (5.4) | every append reply |
+//! | [`replay`] | the core is deterministic | every run of the whole program |
+//! | [`resending`] | retransmissions are rate-limited | every snapshot chunk, all entries |
+//! | [`retention`] | a log retains no more for followers than its limit | every compaction |
+//! | [`answers`] | every request gets exactly one answer, which may be a refusal | every step |
+//! | [`hibernation`] | a group hibernates only when caught up, and notices a dead leader | every hibernation |
+//! | [`read_index`] | a read covers everything committed before its request (thesis, 6.4) | every read a replica serves |
+//! | [`lease`] | while a leader holds a lease, no later term has a leader (thesis, 6.4.1) | every step of a leader |
 //! | [`real_time`] | an operation takes effect between its call and its answer | every answer |
-//! | [`sessions`] | what a client may rely on from one of its operations to the next (Terry et al., 1994) | every run |
-//! | [`linearizability`] | a history has a sequential explanation (Herlihy and Wing, 1990) | a sample of the runs |
+//! | [`sessions`] | the four session guarantees hold (Terry et al., 1994) | every run |
+//! | [`linearizability`] | a history has a linearization (Herlihy and Wing, 1990) | a sample of the runs |
 //! | [`exactly_once`] | a request takes effect once, and is answered the same each time | every commit and answer |
-//! | [`liveness`] | hosts with a quorum of every group that are left in peace elect, commit and answer | the end of every run |
-//! | [`convergence`] | when everything is healed, all members come to hold the same | the end of every run |
+//! | [`liveness`] | a fault-free quorum of every group elects, commits and answers | the end of every run |
+//! | [`convergence`] | after healing, all members reach the same state | the end of every run |
 //!
-//! With `--machine transactions` two more: `atomicity` says that of a transaction all is there or nothing, as its client was
-//! told, and `serializability` that one serial order explains all answers.
+//! `--machine transactions` adds two checks. `atomicity`: a transaction takes effect entirely or not at all, as its client was told.
+//! `serializability`: one serial order explains all results.
 //!
-//! Three more stand where they are seen: `invariant` is what a state machine says of its own state, `bounds` that
-//! nothing spins, `assertion` what the engine asserts.
+//! Three checks have no module: `invariant` is the state machine's own invariant, `bounds` detects livelocks, and `assertion` covers the
+//! engine's assertions.
 
 pub mod answers;
 pub mod commit_durability;
@@ -98,52 +98,52 @@ pub enum Check {
     LogMatching,
     /// A leader holds everything committed before its term.
     LeaderCompleteness,
-    /// One log, one state.
+    /// All replicas apply the same entries and reach the same state.
     StateMachineSafety,
-    /// What is committed is on the disks of a quorum.
+    /// A committed entry is durable on a quorum.
     CommitDurability,
     /// A leader counts replicas of entries of its own term only.
     CurrentTermCommit,
-    /// A later term is adopted when it is heard of.
+    /// A replica adopts any later term that it sees.
     LaterTerms,
-    /// A leader stays, whoever asks for votes.
+    /// Vote requests do not depose a leader.
     Stickiness,
-    /// Who has a majority's word stands.
+    /// A pre-candidate with a quorum becomes a candidate.
     #[serde(alias = "Trial")]
     PreVote,
-    /// Leadership is handed over in order.
+    /// A transferring leader accepts no proposals, and its target is caught up.
     Transfer,
-    /// Nothing is promised before it is durable.
+    /// No vote, acknowledgement or term is sent before it is durable.
     Promise,
-    /// What must only rise, rises.
+    /// The term, commit index and applied index never decrease.
     Monotonicity,
-    /// Quorums of neighbouring configurations share a voter.
+    /// Quorums of consecutive configurations share a voter.
     QuorumIntersection,
-    /// The members that count are those of the newest configuration in the log.
+    /// A replica uses the newest configuration in its log.
     MembersInForce,
     /// Members change one committed step at a time.
     MemberChanges,
-    /// A restart finds what the disk was told.
+    /// A restart finds every acknowledged write.
     Recovery,
-    /// A core given the same inputs does the same.
+    /// The core is deterministic.
     Replay,
-    /// A read covers what was committed before it was asked for.
+    /// A read covers everything committed before its request.
     ReadIndex,
-    /// Nobody leads beside a leader with a lease.
+    /// No later term has a leader while a leader holds a lease.
     Lease,
     /// An operation takes effect between its call and its answer.
     RealTime,
     /// A request takes effect once.
     ExactlyOnce,
-    /// The history of the clients has a sequential explanation.
+    /// The clients' history is linearizable.
     Linearizability,
-    /// A client reads its own writes, and does not go back.
+    /// A client reads its own writes, and its reads and writes are monotonic.
     SessionGuarantees,
-    /// What the state machine says of its own state.
+    /// The state machine's own invariant holds.
     Invariant,
     /// With a quorum healed, the group elects, commits and answers.
     Liveness,
-    /// With everything healed, all members hold the same.
+    /// With everything healed, all members reach the same state.
     Convergence,
     /// Nothing grows beyond its limit.
     Bounds,
@@ -151,11 +151,11 @@ pub enum Check {
     Assertion,
     /// A request is answered once.
     Answers,
-    /// An acknowledgement stands unless a disk forgot what it was about.
+    /// A match index only falls if the follower's disk lost data.
     LostAcknowledgements,
-    /// A group hibernates when nobody needs anything.
+    /// A group hibernates only when its followers are caught up.
     Hibernation,
-    /// Of a transaction all is there or nothing.
+    /// A transaction takes effect entirely or not at all.
     Atomicity,
     /// One serial order explains what transactions saw.
     Serializability,
@@ -212,9 +212,9 @@ impl fmt::Display for Check {
 /// A property that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// Which.
+    /// The failed check.
     pub check: Check,
-    /// What was seen.
+    /// A description of the failure.
     pub message: String,
 }
 
@@ -233,5 +233,5 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// Whether a check is content.
+/// The result of a check.
 pub type Verdict = Result<(), Violation>;

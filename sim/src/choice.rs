@@ -1,15 +1,13 @@
-//! Where every choice of a simulated run comes from.
+//! The source of all nondeterminism in a run: a sequence of choices that can be recorded, replayed and shrunk.
 //!
-//! A run asks for a number at a [`Point`]: what is decided, for whom, and when. Zero is always the
-//! calm answer: no fault, no delay, no operation, the first of the alternatives. So a run is
-//! described by its choices that are not zero, its [`Schedule`], and making a failure smaller means
-//! making choices zero. That only works where taking one choice out leaves the others what they
-//! were, so nothing is counted over the whole run: the loss of a message is known by its link and
-//! its moment, and stays that when a crash elsewhere goes; the fifth fault stays the fifth fault
-//! when the fourth is taken out ([`Pace`]).
+//! A run draws a number at a [`Point`], which names the topic, the subject and the time. Zero is always the *calm* (default) choice: no
+//! fault, no delay, no operation, the first alternative. So the nonzero choices, the [`Schedule`], describe a run, and shrinking sets
+//! choices to zero. That requires that removing one choice leaves the others unchanged, so no counter spans the whole run. A message loss
+//! is keyed by its link and time, and survives the removal of a crash elsewhere. The fifth fault stays the fifth when the fourth is removed
+//! ([`Pace`]).
 //!
-//! One world therefore serves a random search ([`Seeded`]), a fuzzer that looks for coverage
-//! ([`FuzzBytes`]), shrinking and replay ([`Recorded`]).
+//! The same world therefore serves random search ([`Seeded`]), coverage-guided fuzzing ([`FuzzBytes`]), shrinking and replay
+//! ([`Recorded`]).
 
 mod seeded;
 
@@ -31,7 +29,7 @@ use crate::{feedback, history::TrueTime};
 
 macro_rules! topics {
     ($($pace:ident { $($(#[$doc:meta])* $name:ident,)* })*) => {
-        /// What is decided.
+        /// What a choice decides.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Topic {
@@ -39,10 +37,10 @@ macro_rules! topics {
         }
 
         impl Topic {
-            /// All of them.
+            /// All topics.
             pub const ALL: &'static [Self] = &[$($(Self::$name,)*)*];
 
-            /// What its choices are told apart by.
+            /// How the topic's choices are keyed.
             #[must_use]
             pub const fn pace(self) -> Pace {
                 match self {
@@ -57,43 +55,43 @@ topics! {
     Once {
         /// How the run is set up: sizes, limits, which faults there are and how often.
         Profile,
-        /// What the last phase keeps alive.
+        /// Which hosts the liveness phase keeps healthy.
         Core,
     }
     Faults {
         /// Which fault comes next.
         Fault,
-        /// How long until the one after it.
+        /// The time until the next fault.
         FaultTime,
-        /// Whom a fault hits.
+        /// The target of a fault.
         Victim,
         /// How links change.
         Link,
         /// Outages, pauses, stale completions, hints.
         Process,
-        /// Faults of disks.
+        /// Disk faults.
         Disk,
-        /// Faults of clocks.
+        /// Clock faults.
         Clock,
-        /// Changes of members.
+        /// Membership changes.
         Members,
     }
     Clients {
-        /// What a client asks for.
+        /// A client's operation.
         Client,
         /// When a client wakes next.
         ClientTime,
-        /// Whether a client asks for anything when it wakes.
+        /// Whether a client sends a request when it wakes.
         Asks,
-        /// How much it asks for at once.
+        /// How many requests it sends at once.
         Burst,
-        /// Whether it asks another host than the one that answered last.
+        /// Whether it contacts a host other than the one that answered last.
         Stray,
-        /// The host it asks.
+        /// The host it contacts.
         Asked,
     }
     Moments {
-        /// The randomness that is handed to a replica.
+        /// A replica's random seed.
         Seed,
         /// Whether a message is lost.
         Message,
@@ -103,78 +101,78 @@ topics! {
         Repeat,
         /// Whether a message arrives once more, seconds later.
         Replay,
-        /// How long a message travels.
+        /// A message's latency.
         Delay,
-        /// When a flapping link turns over.
+        /// When a flapping link toggles.
         Flap,
         /// What a crash does to a disk.
         Crash,
         /// How long a process stays down, or lives on with a failed disk.
         Down,
-        /// Whether a host hears that another one went away, and when.
+        /// Whether and when a host is notified that another one went down.
         Hearsay,
         /// Whether a process is killed around a certain message.
         Aim,
         /// Whether a process is killed around a certain write.
         AimAtWrite,
-        /// What follows an election at once.
+        /// The fault that immediately follows an election.
         Elected,
-        /// Whether a completion of an earlier life comes while something is written.
+        /// Whether a completion from an earlier incarnation arrives during a write.
         Stale,
         /// Whether a snapshot can be built.
         Build,
-        /// How long a disk takes.
+        /// Disk latency.
         DiskTime,
-        /// Whether a chunk of a snapshot is spoilt.
+        /// Whether a snapshot chunk is corrupted.
         Chunk,
-        /// Whether work of a process is late: applying, snapshots, completions.
+        /// Whether a process's background work is delayed: applying, snapshots, completions.
         Tardy,
-        /// How late.
+        /// The length of that delay.
         Scheduling,
         /// Whether a log is compacted, and how much is left.
         Compaction,
-        /// How much longer than it is a snapshot claims to be.
+        /// How much padding a snapshot gets.
         Padding,
         /// Whether an operator is impatient, or asks twice.
         Operator,
-        /// Whether an operator wants another leader, and whom.
+        /// Whether an operator transfers leadership, and to whom.
         Transfer,
-        /// Whether a read may rest on a lease.
+        /// Whether a read may use a lease.
         ReadMode,
     }
     Faults {
-        /// Which entries are spoilt, and where.
+        /// Which entries are corrupted, and where.
         Spoil,
     }
     Moments {
-        /// Whether a process is killed inside a write that matters, and inside which of its operations.
+        /// Whether a process is killed during a critical write, and in which of its disk operations.
         Tear,
-        /// Whether voters restart within what they promised a leader.
+        /// Whether voters restart while their lease promise to a leader is still valid.
         Promised,
-        /// Whether a connection is reported as closed while answers are on their way, and when.
+        /// Whether and when a connection is reported as closed while replies are in flight.
         Closed,
-        /// Whether nodes are no longer listed, and when others hear of that.
+        /// Whether nodes are removed from the routing table, and when others learn of it.
         Listed,
-        /// Whether a node ends that leads a hibernating group.
+        /// Whether the leader of a hibernating group goes down.
         Silent,
     }
 }
 
-/// What choices of a topic are told apart by, besides whom they are for.
+/// What keys the choices of a topic, besides their subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     /// Nothing: they are made once.
     Once,
-    /// How many faults were due before.
+    /// The number of earlier faults.
     Faults,
-    /// How often the client woke before.
+    /// The number of the client's earlier wake-ups.
     Clients,
-    /// When they are made.
+    /// The simulated time.
     Moments,
 }
 
 impl Topic {
-    /// Whether such choices are many, and each is of little consequence.
+    /// Whether such choices are numerous and individually minor.
     const fn is_frequent(self) -> bool {
         matches!(
             self,
@@ -193,12 +191,12 @@ impl Topic {
     }
 }
 
-/// A place where a choice is made.
+/// The key of a choice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Point {
     /// What is decided.
     pub topic: Topic,
-    /// For whom: a host, a client, a link, or 0.
+    /// The subject: a host, a client, a link, or 0.
     pub of: u32,
     /// When, by the topic's [`Pace`].
     pub turn: u32,
@@ -210,23 +208,23 @@ impl fmt::Debug for Point {
     }
 }
 
-/// Answers choices.
+/// A source of choices.
 pub trait Source: fmt::Debug + Send {
-    /// A number below `below`, which is at least 1. Zero is the calm answer.
+    /// A number below `below`, which is at least 1. Zero is the calm choice.
     fn number(&mut self, point: Point, below: u64) -> u64;
 
-    /// Yes in about `permille` of 1,000 cases; no is the calm answer.
+    /// True in about `permille` of 1,000 cases; false is the calm choice.
     fn chance(&mut self, point: Point, permille: u32) -> bool {
-        // Zero must mean no, so the numbers that mean yes come behind it.
+        // Zero must mean false, so the range for true starts at 1.
         (1..=u64::from(permille)).contains(&self.number(point, 1_000))
     }
 
-    /// It is now this time.
+    /// Sets the current time.
     fn now(&mut self, now: TrueTime) {
         let _ = now;
     }
 
-    /// Another source that gives the same answers from here on.
+    /// A clone that makes the same choices from here on.
     fn boxed(&self) -> Box<dyn Source>;
 }
 
@@ -248,7 +246,7 @@ impl Source for Box<dyn Source> {
     }
 }
 
-/// Asks a source. `Clone` gives a twin that is asked for the same.
+/// Draws choices from a [`Source`]. A clone continues with the same choices.
 #[derive(Debug)]
 pub struct Chooser {
     source: Box<dyn Source>,
@@ -257,8 +255,7 @@ pub struct Chooser {
     clients: Vec<u32>,
 }
 
-/// Choices of a topic that is told apart by moments are made in the same one when they lie this
-/// close together: a change elsewhere that shifts things by less leaves them what they are.
+/// The width of a time bucket for [`Pace::Moments`]. A change elsewhere that shifts events within a bucket leaves their choices unchanged.
 const MOMENT_NANOS: TrueTime = 10_000_000;
 /// Clients whose turns are counted.
 const CLIENTS_MAX: usize = 1_024;
@@ -271,30 +268,30 @@ impl Clone for Chooser {
 }
 
 impl Chooser {
-    /// A chooser that asks this source.
+    /// A chooser that draws from `source`.
     pub fn new(source: impl Source + 'static) -> Self {
         Self { source: Box::new(source), moment: 0, faults: 0, clients: Vec::new() }
     }
 
-    /// A chooser whose every answer is the calm one.
+    /// A chooser that always makes the calm choice.
     #[must_use]
     pub fn calm() -> Self {
         Self::new(Recorded::new(&Schedule::default()))
     }
 
-    /// It is now this time.
+    /// Sets the current time.
     pub fn now(&mut self, now: TrueTime) {
         self.moment = u32::try_from(now / MOMENT_NANOS).unwrap_or(u32::MAX);
         self.source.now(now);
         feedback::set_time(now);
     }
 
-    /// A fault is due.
+    /// Advances the fault counter when a fault is due.
     pub fn next_turn_of_faults(&mut self) {
         self.faults += 1;
     }
 
-    /// A client wakes.
+    /// Advances a client's counter when it wakes.
     pub fn next_turn_of_client(&mut self, client: u32) {
         let at = client as usize;
         if at >= self.clients.len() && at < CLIENTS_MAX {
@@ -315,7 +312,7 @@ impl Chooser {
         Point { topic, of, turn }
     }
 
-    /// A number below `below`; zero where there is nothing to choose.
+    /// A number below `below`, or zero if there is nothing to choose.
     pub fn below(&mut self, topic: Topic, of: u32, below: u64) -> u64 {
         if below <= 1 {
             return 0;
@@ -325,12 +322,12 @@ impl Chooser {
         number
     }
 
-    /// True in about `permille` of 1,000 cases; false is the calm answer.
+    /// True in about `permille` of 1,000 cases; false is the calm choice.
     pub fn chance(&mut self, topic: Topic, of: u32, permille: u32) -> bool {
         permille > 0 && self.source.chance(self.point(topic, of), permille)
     }
 
-    /// One of these; the first is the calm one.
+    /// An element of `list`; the first is the calm choice.
     pub fn one_of<T: Copy>(&mut self, topic: Topic, of: u32, list: &[T]) -> T {
         let at = self.below(topic, of, list.len() as u64);
         list[usize::try_from(at).expect("below a length")]
@@ -339,19 +336,18 @@ impl Chooser {
 
 /// Choices from a fuzzer's bytes; calm ones when they are used up.
 ///
-/// What is asked for often and decides little (how a message fares, how long a disk takes, which
-/// sectors survive a crash, what is late) is read from the end of the bytes, everything else from the beginning. So a byte more or
-/// less for a delay leaves alone what happens to processes and links, and two inputs can be spliced
-/// with some sense.
+/// Frequent, minor choices (message faults, disk latency, which sectors survive a crash, delays) are read from the end of the input, all
+/// others from its start. So one byte more or less for a delay does not shift the faults of processes and links, and splicing two inputs is
+/// meaningful.
 #[derive(Clone, Debug)]
 pub struct FuzzBytes {
     bytes: Arc<[u8]>,
-    /// Bytes read at the beginning, and at the end.
+    /// Bytes consumed from the start, and from the end.
     read: (usize, usize),
 }
 
 impl FuzzBytes {
-    /// The choices these bytes stand for.
+    /// A source that reads its choices from `bytes`.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Self {
         Self { bytes: bytes.into(), read: (0, 0) }
@@ -374,11 +370,11 @@ impl FuzzBytes {
     }
 }
 
-/// A byte is worth so much of a choice.
+/// The number of values that one byte can choose between.
 const BYTE: u64 = 256;
 
 impl Source for FuzzBytes {
-    /// One byte decides: where there is more to choose from, one of 256 numbers that lie evenly.
+    /// Consumes one byte. In a larger range it picks one of 256 evenly spaced numbers.
     fn number(&mut self, point: Point, below: u64) -> u64 {
         let byte = self.byte(point.topic);
         if below <= BYTE { byte % below } else { byte * (below / BYTE) }
@@ -397,10 +393,10 @@ impl Source for FuzzBytes {
 /// A choice that is not the calm one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Choice {
-    /// Where.
+    /// The choice's key.
     #[serde(flatten)]
     pub point: Point,
-    /// The how-manieth choice at that point; the first is 0.
+    /// Its ordinal among the choices at that point, from 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub nth: u32,
     /// The number chosen.
@@ -419,21 +415,21 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Whether it has no choice that is not calm.
+    /// Whether all choices are calm.
     #[must_use]
     pub const fn is_calm(&self) -> bool {
         self.choices.is_empty()
     }
 }
 
-/// The choices of a schedule; calm ones everywhere else.
+/// Replays a schedule, and makes the calm choice everywhere else.
 #[derive(Clone, Debug)]
 pub struct Recorded {
     numbers: Arc<BTreeMap<(Point, u32), u64>>,
     asked: Asked,
 }
 
-/// How often each point was asked. Turns do not come back, so only the last one of each is kept.
+/// Counts the draws at each point. Turns never repeat, so only the latest turn of each is kept.
 #[derive(Clone, Debug, Default)]
 struct Asked {
     /// By `of` and then topic, where `of` is below [`Self::DENSE`].
@@ -444,7 +440,7 @@ struct Asked {
 impl Asked {
     const DENSE: u32 = 256;
 
-    /// The how-manieth choice at this point is asked for now.
+    /// Returns the ordinal of the next choice at this point.
     fn next(&mut self, point: Point) -> u32 {
         let (turn, next) = if point.of < Self::DENSE {
             let at = point.of as usize * Topic::ALL.len() + point.topic as usize;
@@ -464,7 +460,7 @@ impl Asked {
 }
 
 impl Recorded {
-    /// The choices of this schedule.
+    /// A source that replays `schedule`.
     #[must_use]
     pub fn new(schedule: &Schedule) -> Self {
         let numbers = schedule.choices.iter().map(|choice| ((choice.point, choice.nth), choice.number));
@@ -485,7 +481,7 @@ impl Source for Recorded {
     }
 }
 
-/// Notes the choices of another source. The notes are shared by clones.
+/// Records the choices of another source. Clones share the recording.
 #[derive(Debug)]
 pub struct Recorder {
     source: Box<dyn Source>,
@@ -494,18 +490,18 @@ pub struct Recorder {
     notes: Notes,
 }
 
-/// What a [`Recorder`] noted.
+/// The recording of a [`Recorder`].
 #[derive(Clone, Debug, Default)]
 pub struct Notes(Arc<Mutex<Vec<(TrueTime, Choice)>>>);
 
 impl Notes {
-    /// What was noted so far.
+    /// The choices recorded so far.
     #[must_use]
     pub fn schedule(&self) -> Schedule {
         Schedule { choices: self.timed().into_iter().map(|(_, choice)| choice).collect() }
     }
 
-    /// What was noted so far, and when each choice was made.
+    /// The choices recorded so far, with their times.
     #[must_use]
     pub fn timed(&self) -> Vec<(TrueTime, Choice)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -513,7 +509,7 @@ impl Notes {
 }
 
 impl Recorder {
-    /// Notes what `source` answers.
+    /// Records the choices of `source`.
     pub fn new(source: impl Source + 'static) -> (Self, Notes) {
         let notes = Notes::default();
         (Self { source: Box::new(source), now: 0, asked: Asked::default(), notes: notes.clone() }, notes)
@@ -629,7 +625,7 @@ mod tests {
 
     #[test]
     fn a_choice_stays_what_it_is_when_others_are_taken_out() {
-        // Two clients wake in turn and ask for different amounts; messages are lost at their moments.
+        // Two clients wake in turn and draw different amounts; message losses are keyed by time.
         let run = |chooser: &mut Chooser| {
             let mut seen = Vec::new();
             for step in 0..40_u32 {

@@ -102,7 +102,7 @@ enum OwnCommand {
     Hash(hash::Arguments),
 }
 
-/// What only `kotoba-sim` itself has a use for.
+/// Options that only `kotoba-sim` itself has.
 const NOT_OWN: [&str; 3] = ["machine", "engine", "mutant"];
 
 /// Why a command ended without success.
@@ -111,7 +111,7 @@ pub(crate) enum CommandError {
     /// Checks failed.
     #[error("checks failed")]
     Failed(Vec<failure::Failure>),
-    /// What was asked for makes no sense.
+    /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
     /// The reader of standard output has closed it.
@@ -148,7 +148,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Runs a program of its own for one state machine: see [`main`](crate::main), which is the same for one without sessions.
+/// Runs the program for a custom state machine. [`main`](crate::main) does the same for one without sessions.
 #[must_use]
 pub fn main_of<M: StateMachine + 'static>() -> ExitCode {
     program::be_about::<M>();

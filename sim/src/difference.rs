@@ -1,12 +1,12 @@
-//! Where two values differ, by what `Debug` tells of them.
+//! A structural diff of two values, based on their `Debug` output.
 
 use std::fmt::{Debug, Write as _};
 
-/// Bytes shown of a value, and places in which two differ, at most.
+/// The maximum bytes shown of a value, and the maximum differences shown.
 const SHOWN_MAX: usize = 1_000;
 const PLACES_MAX: usize = 12;
 
-/// Both values, each behind its name, and the places that only one of them has.
+/// Formats both values with their names, and the leaves that only one of them has.
 pub fn told(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> String {
     let mut text = String::new();
     for (name, value) in [one, other] {
@@ -34,7 +34,7 @@ fn shortened(mut text: String) -> String {
     text
 }
 
-/// Every plain value inside, behind the names of what it is in: `balances 3: 60`.
+/// Every leaf value, prefixed with its path: `balances 3: 60`.
 fn places(value: &dyn Debug) -> Vec<String> {
     let text = format!("{value:#?}");
     let (mut path, mut places) = (Vec::new(), Vec::new());
@@ -45,7 +45,7 @@ fn places(value: &dyn Debug) -> Vec<String> {
         } else if matches!(line, "}" | "]" | ")") {
             path.pop();
         } else {
-            // The outermost name is that of both.
+            // The outermost name is the same for both values.
             let within = path.iter().skip(1).filter(|name| !name.is_empty()).copied();
             places.push(within.chain([line]).collect::<Vec<_>>().join(" "));
         }
@@ -53,7 +53,7 @@ fn places(value: &dyn Debug) -> Vec<String> {
     places
 }
 
-/// What is in `mine` more often than in `theirs`, in order.
+/// The multiset difference of `mine` and `theirs`, in order.
 fn without<'a>(mine: &'a [String], theirs: &[String]) -> Vec<&'a str> {
     let mut theirs: Vec<_> = theirs.iter().collect();
     theirs.sort_unstable();

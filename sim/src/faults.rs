@@ -1,9 +1,7 @@
-//! What goes wrong, when, and whom it hits: one schedule for both engines.
+//! The fault schedule that both simulation engines share.
 //!
-//! A fault is drawn here with everything that does not hang on what an engine is made of: its kind, by
-//! the weights of the profile; when the next one is due; whom it hits; how long it lasts; which links
-//! it cuts. Each engine carries it out in its way. What one cannot do it says in its [`Sight`], and it
-//! is not drawn.
+//! This module draws the engine-independent part of a fault: its kind (by the profile's weights), target, duration and links, and the time
+//! until the next one. Each engine injects it in its own way. Kinds that an engine lists as unsupported in its [`Sight`] are not drawn.
 
 mod links;
 
@@ -24,12 +22,12 @@ const STALL_MAX: Duration = Duration::from_secs(12);
 const FULL_MAX: Duration = Duration::from_secs(6);
 const JUMP_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Followers hear this much later at most that their leader is gone.
+/// The maximum delay before followers are notified that their leader is gone.
 const HEARSAY_MAX: Duration = Duration::from_millis(100);
 
 /// When the first fault is due.
 pub const FIRST_FAULT: TrueTime = 1_000_000_000;
-/// How long a killed process stays down at most: mostly, and now and then. And at least.
+/// The usual maximum downtime of a killed process, followed by the occasional maximum.
 const DOWN_MAX: TrueTime = 3_000_000_000;
 const DOWN_LONG_MAX: TrueTime = 20_000_000_000;
 /// See [`downtime`].
@@ -40,33 +38,33 @@ pub const DOWN_MIN: TrueTime = 20_000_000;
 pub enum Kind {
     /// A process is killed.
     Crash,
-    /// All processes are, or all but one.
+    /// All processes are killed, or all but one.
     Outage,
-    /// A process stands still.
+    /// A process is paused.
     Pause,
     /// A data directory is lost.
     Wipe,
-    /// A process is told of a write that was done before, or by an earlier life.
+    /// A process receives a duplicate write completion, or one from an earlier incarnation.
     StaleCompletion,
     /// A leader loses its followers.
     Deposition,
-    /// A connection is closed, or a replica told to stand for election.
+    /// A connection is reported as closed, or a replica is told to campaign.
     Hint,
     /// Links change.
     Links,
-    /// What a follower answers is lost.
+    /// A follower's replies are lost.
     LostAnswers,
-    /// A disk does not answer.
+    /// A disk stalls.
     Stall,
     /// A disk is full.
     Full,
     /// A flush fails.
     FailedFlush,
-    /// A disk changes what it holds.
+    /// A disk corrupts its data.
     Damage,
     /// A clock jumps.
     Jump,
-    /// A group shall have other voters.
+    /// A group's voters change.
     Resize,
 }
 
@@ -111,85 +109,83 @@ impl Kind {
     }
 }
 
-/// A fault, ready to be carried out. Hosts are counted from zero.
+/// A fault, ready to inject. Hosts are numbered from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A host's process is killed, and started again later.
     Crash(usize),
-    /// All are, but for this one.
+    /// All processes are killed, except this one.
     Outage(Option<usize>),
-    /// A host's process stands still for so long, while its clock runs on.
+    /// A host's process is paused for this long, while its clock keeps running.
     Pause(usize, TrueTime),
-    /// A host's data directory is lost, if every group gets by without it.
+    /// A host's data directory is lost, if every group can recover from that.
     Wipe(usize),
-    /// A host's process is told of a write that was done before, or by an earlier life.
+    /// A host's process receives a duplicate write completion, or one from an earlier incarnation.
     StaleCompletion(usize),
     /// A leader loses its followers, and does not know yet.
     Deposition(Deposition),
-    /// The first host hears that its connection to the second was closed. Where that is itself, it is
-    /// told to stand for election.
+    /// The first host is notified that its connection to the second closed. If both are the same, it is told to campaign.
     Hint(usize, usize),
     /// Links change.
     Links(Links),
-    /// What one follower answers is lost for a while.
+    /// One follower's replies are lost for a while.
     LostAnswers(LostAnswers),
-    /// A host's disk does not answer for so long.
+    /// A host's disk stalls for this long.
     Stall(usize, TrueTime),
-    /// A host's disk is full for so long.
+    /// A host's disk is full for this long.
     Full(usize, TrueTime),
     /// A host's next flush fails.
     FailedFlush(usize),
-    /// A host's disk changes what it holds, if every group gets by without it.
+    /// A host's disk corrupts its data, if every group can recover from that.
     Damage(usize),
-    /// A host's clock jumps forward by so much.
+    /// A host's clock jumps forward by this much.
     Jump(usize, TrueTime),
-    /// Some group shall have other voters.
+    /// Some group's voters change.
     Resize,
 }
 
-/// The followers of a leader hear that it is gone.
+/// The followers of a leader are falsely notified that it is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deposition {
     /// The group it leads.
     pub group: GroupId,
     /// The host it is on.
     pub leader: usize,
-    /// Whether what the others say to it is held, and what it says to them.
+    /// Whether messages to the leader are held back, and whether messages from it are.
     pub held: (bool, bool),
-    /// For how long.
+    /// The duration.
     pub length: TrueTime,
-    /// How much later the first of them hears.
+    /// The delay before the first follower is notified.
     pub begin: TrueTime,
 }
 
-/// The answers of a follower are lost.
+/// A follower's replies are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostAnswers {
-    /// The group it is about.
+    /// The affected group.
     pub group: GroupId,
     /// The follower's host.
     pub follower: usize,
     /// The leader's host.
     pub leader: usize,
-    /// For how long.
+    /// The duration.
     pub length: TrueTime,
-    /// How much later the follower is killed, where it is: a restart forgets what was acknowledged, and
-    /// how far its leader has got.
+    /// The delay after which the follower is killed, if it is. A restart forgets what was acknowledged, and the leader's progress.
     pub killed_after: Option<TrueTime>,
 }
 
-/// What an engine says of its cluster when a fault is due.
+/// An engine's view of its cluster when a fault is due.
 #[derive(Clone, Debug)]
 pub struct Sight {
-    /// Hosts there are.
+    /// The number of hosts.
     pub hosts: usize,
     /// Each group, and the host that leads it.
     pub leaders: Vec<(GroupId, Option<usize>)>,
-    /// What the engine cannot do.
+    /// The kinds of fault that the engine cannot inject.
     pub left_out: &'static [Kind],
 }
 
-/// A fault is due: how long until the next one is, and what this one is, if it is any.
+/// Draws the time until the next fault, and the fault that is due now, if any.
 pub fn next(choices: &mut Chooser, profile: &Profile, sight: &Sight) -> (TrueTime, Option<Fault>) {
     choices.next_turn_of_faults();
     let every = nanos(profile.fault_every);
@@ -221,7 +217,7 @@ pub fn downtime(choices: &mut Chooser, host: u32) -> TrueTime {
     DOWN_MIN + choices.below(Topic::Down, host, longest)
 }
 
-/// How much faster a host's clock runs than time does, in parts per million; negative: slower.
+/// A host's clock drift in parts per million. Negative means slow.
 pub fn drift(choices: &mut Chooser, host: u32, profile: &Profile) -> i64 {
     // 0, -1, 1, -2, 2, ...: zero is the true clock.
     let drift = choices.below(Topic::Clock, host, 2 * u64::from(profile.clock.drift_ppm) + 1);
@@ -229,7 +225,7 @@ pub fn drift(choices: &mut Chooser, host: u32, profile: &Profile) -> i64 {
     if drift.is_multiple_of(2) { half } else { -half }
 }
 
-/// Draws what belongs to a fault.
+/// Draws a fault's parameters.
 struct Draw<'a> {
     choices: &'a mut Chooser,
     sight: &'a Sight,
@@ -267,7 +263,7 @@ impl Draw<'_> {
         self.choices.below(topic, number(host), nanos(longest))
     }
 
-    /// Whoever leads is the most interesting victim.
+    /// Picks a victim, with a bias towards leaders.
     fn victim(&mut self) -> usize {
         if self.choices.below(Topic::Victim, 0, 3) == 1
             && let (_, Some(leader)) = self.group(Topic::Victim)
@@ -319,7 +315,7 @@ mod tests {
         Sight { hosts: 5, leaders: vec![(GroupId(1), Some(2)), (GroupId(2), None)], left_out }
     }
 
-    /// Many faults of a profile in which there are all.
+    /// Draws many faults from a profile that enables all kinds.
     fn draw(left_out: &'static [Kind]) -> Vec<Fault> {
         let mut profile = Profile::draw(&mut Chooser::calm(), Scale::Drawn);
         let process = &mut profile.process;

@@ -1,4 +1,4 @@
-//! What guides a search: the pairs of states that a run passes through, in the manner of AFL's edge coverage.
+//! Feedback for guided search: the pairs of states that a run passes through, like AFL's edge coverage.
 //!
 //! A state is a situation, a fault or a step of the commit protocol. It counts when its number of visits is a power of two, so that
 //! frequent states do not come between the rare ones. Recording changes no run.
@@ -52,7 +52,7 @@ pub(crate) fn set_time(now: TrueTime) {
     with(|recording| recording.now = now);
 }
 
-/// The run is in a state.
+/// Records a visit to a state.
 pub(crate) fn visit(state: u64) {
     with(|Recording { now, visits, previous, feedback }| {
         let visits = visits.entry(state).or_default();

@@ -1,5 +1,5 @@
-//! A fuzzer's input as a run: its first byte says what is replicated, the others are the
-//! [choices](FuzzBytes) of a run of a few simulated [seconds](Scale::Short).
+//! Runs a fuzzer's input. Its first byte selects the state machine, and the rest are the [choices](FuzzBytes) of a [short](Scale::Short)
+//! run.
 
 use crate::{
     choice::FuzzBytes,
@@ -8,10 +8,10 @@ use crate::{
     runner::{Outcome, run_source},
 };
 
-/// How much a run of an input holds.
+/// The scale of a fuzzed run.
 pub const SCALE: Scale = Scale::Short;
 
-/// What an input replicates.
+/// The state machine that an input selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replicated {
     /// Registers: the first byte is even, or there is none.
@@ -20,7 +20,7 @@ pub enum Replicated {
     Graph,
 }
 
-/// What an input replicates, and its choices.
+/// Splits an input into its state machine and its choices.
 #[must_use]
 pub fn read(input: &[u8]) -> (Replicated, FuzzBytes) {
     let (first, rest) = input.split_first().unwrap_or((&0, &[]));
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
     use crate::{choice::Recorder, runner::run_schedule};
 
-    /// What a fuzzer found can be handed on as a schedule.
+    /// A fuzzer's finding can be passed on as a schedule.
     #[test]
     fn an_input_and_its_schedule_are_the_same_run() {
         for first in 0..6_u8 {

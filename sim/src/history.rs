@@ -1,4 +1,4 @@
-//! What clients asked and were told, and when: the evidence of a run, whatever happened inside.
+//! Client histories: the invocations and responses that clients observed, with their times.
 
 mod json_lines;
 
@@ -9,10 +9,10 @@ use std::time::Duration;
 use kotoba_db_cluster::raft::{GroupId, Index};
 use serde::Serialize;
 
-/// Simulated time that really passed, in nanoseconds since the run began: no host's clock.
+/// Global simulated time in nanoseconds since the start of the run, independent of any host's clock.
 pub type TrueTime = u64;
 
-/// Nanoseconds of a duration of a simulation.
+/// Converts a simulated duration to nanoseconds.
 pub(crate) fn nanos(duration: Duration) -> TrueTime {
     TrueTime::try_from(duration.as_nanos()).expect("simulated times are short")
 }
@@ -20,15 +20,15 @@ pub(crate) fn nanos(duration: Duration) -> TrueTime {
 /// One operation of a client.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Operation<O, A> {
-    /// The client. A client begins an operation only when its last one ended, but for bursts.
+    /// The client. It has one operation in flight at a time, except in bursts.
     pub client: u32,
-    /// The client's count.
+    /// The client's sequence number.
     pub serial: u64,
-    /// The group it was asked of.
+    /// The target group.
     pub group: GroupId,
-    /// What was asked.
+    /// The operation.
     pub operation: O,
-    /// When.
+    /// The time of the invocation.
     pub invoked: TrueTime,
     /// How it ended, as far as the client knows.
     pub end: End<A>,
@@ -39,11 +39,11 @@ pub struct Operation<O, A> {
 pub enum End<A> {
     /// The client was answered.
     Answered {
-        /// When.
+        /// The time of the response.
         at: TrueTime,
         /// The answer.
         answer: A,
-        /// Of a write, its entry's index as the answering host told; of a read, the state's index.
+        /// For a write, its log index as reported by the answering host; for a read, the index of the state that it read.
         index: Index,
     },
     /// The client gave up: the operation may have taken effect, may still do so, or never.

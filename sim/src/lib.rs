@@ -1,10 +1,9 @@
-//! Deterministic simulation: a cluster, everything that can break around it, and somebody who
-//! watches. The same seed is the same run.
+//! Deterministic simulation testing: runs a cluster under injected faults and checks its invariants. A seed always gives the same run.
 //!
-//! A program that runs a state machine of one's own is one line, and has all commands: [`main`].
+//! [`main`] builds a program with all commands for your own state machine, in one line.
 
 #![forbid(unsafe_code)]
-// The process that runs the whole program leaves out what starts runs of the world: compiling those takes long.
+// The madsim build leaves out the code that starts runs of the fast engine, which is slow to compile.
 #![cfg_attr(madsim, allow(dead_code, reason = "the commands use it"))]
 
 pub mod atlas;
@@ -49,7 +48,7 @@ pub mod world;
 /// }
 /// ```
 ///
-/// One that has sessions, a format and snapshots of its own is given to [`cli::main_of`].
+/// For a machine with its own sessions, entry format and snapshots, use [`cli::main_of`].
 #[cfg(not(madsim))]
 #[must_use]
 pub fn main<M: machine::Machine + 'static>() -> std::process::ExitCode {

@@ -29,12 +29,12 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{choice::Chooser, difference};
 
-/// A client's name for one of its requests; the same again when it is retried.
+/// A request id, which stays the same across retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request {
     /// The client.
     pub client: u32,
-    /// The client's own count.
+    /// The client's sequence number.
     pub serial: u64,
     /// The client has the answers of all requests before this one, and will not repeat them.
     pub acked_below: u64,
@@ -42,62 +42,55 @@ pub struct Request {
 
 /// A deterministic state machine, as a user writes one.
 ///
-/// Every replica has a copy of its own, begins with `default()`, and applies the operations of the
-/// log one after the other. So all copies are equal only if applying is a function of state and
-/// operation: no clock, no randomness, no map without a fixed order, no address, no thread, no
-/// floating point that differs between machines.
+/// Every replica starts its own copy from `default()`, and applies the log's operations in order. The copies stay equal only if applying
+/// depends on nothing but the state and the operation: no clocks, randomness, unordered maps, addresses, threads or platform-dependent
+/// floating point.
 ///
-/// Its serialised form ([`postcard`]) is its snapshot, and what its replica starts from again: a
-/// field that serde skips is forgotten there. A panic in any method is a violation like any other.
-/// A run may have several groups; each then has a machine of its own.
+/// Its serialised form ([`postcard`]) is its snapshot, from which a replica restarts, so a field that serde skips is lost. A panic in any
+/// method is a violation. If a run has several groups, each has its own machine.
 ///
 /// `docs/engine/your-own-state-machine.md` goes through an implementation.
 pub trait Machine: Clone + Debug + Default + Serialize + DeserializeOwned {
-    /// What clients ask for: it is what the log holds, serialised.
+    /// A client's operation. The log holds its serialised form.
     type Operation: Clone + Debug + PartialEq + Serialize + DeserializeOwned;
-    /// What they are told. The more of the state an answer tells, the sooner a wrong one is noticed.
+    /// The result of an operation. The more of the state it reveals, the sooner a bug is noticed.
     type Answer: Clone + Debug + PartialEq + Serialize + DeserializeOwned;
 
     /// The next operation of a client.
     ///
-    /// Everything that is drawn comes from `choices`, under [`Topic::Client`](crate::choice::Topic)
-    /// and this client's number; zero should mean the plainest operation, because shrinking makes
-    /// numbers smaller. `serial` differs between all operations of a run and is never zero: written
-    /// as a value, it tells every write from every other. Draw from few keys, so that clients meet,
-    /// and draw both reads and writes: in the end every group must have answered some of each.
+    /// Draw all randomness from `choices`, with [`Topic::Client`](crate::choice::Topic) and this client's number. Zero should give the
+    /// simplest operation, because shrinking lowers numbers. `serial` is unique in the run and never zero, so as a value it identifies a
+    /// write. Use few keys, so that clients contend. Draw both reads and writes, because every group must answer some of each at the end.
     fn draw(choices: &mut Chooser, client: u32, serial: u64) -> Self::Operation;
 
-    /// Whether the operation changes nothing: it is then answered by [`Machine::read`], without an
-    /// entry in the log. A function of the operation alone.
+    /// Whether the operation is read-only, so that [`Machine::read`] answers it without a log entry. It must depend only on the operation.
     fn is_read(operation: &Self::Operation) -> bool;
 
-    /// Carries out an operation that is no read. A refusal is an answer too.
+    /// Applies a write. A refusal is an answer too.
     fn apply(&mut self, operation: &Self::Operation) -> Self::Answer;
 
     /// Answers a read; never called with anything else.
     fn read(&self, operation: &Self::Operation) -> Self::Answer;
 
-    /// What must be true of every state; the error says what is not. Looked at behind every entry of
-    /// the log.
+    /// Checks the state's invariant, after every log entry.
     ///
     /// # Errors
-    /// Where the state is impossible.
+    /// A description of the violated invariant.
     fn invariant(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// The part of the state the operation reads and writes: histories are judged part by part,
-    /// which is what makes that fast, and runs of several groups put a part into one of them. Where
-    /// operations touch more than one part, return the same number for all.
+    /// The part of the state that the operation reads and writes. Histories are checked per key, which keeps that fast, and runs with
+    /// several groups assign each key to one group. If operations span several parts, return the same key for all.
     fn key(operation: &Self::Operation) -> u64;
 
-    /// How many entries lie between two comparisons of digests: 1 where they are cheap.
+    /// The number of entries between two comparisons of digests. Use 1 if digests are cheap.
     const DIGEST_EVERY: u64 = 16;
 
-    /// This deserialised state in the place of `before`, for a machine that restores in place and could keep leftovers.
+    /// Restores this deserialised state over `before`, for a machine that restores in place and could keep stale data.
     ///
     /// # Errors
-    /// Where it cannot be restored.
+    /// If it cannot be restored.
     fn restored_over(self, before: &Self) -> Result<Self, String> {
         let _ = before;
         Ok(self)
@@ -106,28 +99,26 @@ pub trait Machine: Clone + Debug + Default + Serialize + DeserializeOwned {
     /// See [`StateMachine::HOST_FAULTS`].
     const HOST_FAULTS: bool = false;
 
-    /// A number that differs where two states differ. The default serialises the state; a machine
-    /// that is large and fast keeps it up to date instead.
+    /// A hash of the state. The default serialises the state; a large machine can maintain the hash incrementally instead.
     fn digest(&self) -> u64 {
         let bytes = postcard::to_allocvec(self).expect("a machine serialises");
         xxhash_rust::xxh3::xxh3_64(&bytes)
     }
 }
 
-/// What the simulator replicates: a machine that knows of requests, log positions and snapshots.
+/// What the simulator replicates: a machine that handles request ids, log positions and snapshots.
 ///
-/// [`ExactlyOnce`] makes one of any [`Machine`]. Implement this instead for a machine that has these
-/// parts itself, and wants them tested: see [`Graph`].
+/// [`ExactlyOnce`] builds one from any [`Machine`]. Implement this trait instead to test your own implementation of those parts, as
+/// [`Graph`] does.
 pub trait StateMachine: Clone + Debug {
-    /// What clients ask for.
+    /// A client's operation.
     type Operation: Clone + Debug + PartialEq + Serialize + DeserializeOwned;
-    /// What they are told.
+    /// The result of an operation.
     type Answer: Clone + Debug + PartialEq + Serialize + DeserializeOwned;
-    /// What clients must see: the machine without sessions, replicas or a format. Histories are
-    /// checked against it.
+    /// The sequential specification against which histories are checked: the machine without sessions, replicas or an entry format.
     type Model: Machine<Operation = Self::Operation, Answer = Self::Answer>;
 
-    /// The first state of a group.
+    /// The initial state of a group.
     fn create(group: GroupId, position: Position) -> Self;
 
     /// See [`Machine::draw`].
@@ -136,24 +127,22 @@ pub trait StateMachine: Clone + Debug {
     /// See [`Machine::is_read`].
     fn is_read(operation: &Self::Operation) -> bool;
 
-    /// The payload of the entry that asks for an operation.
+    /// Encodes a request as an entry's payload.
     fn encode(request: Request, operation: &Self::Operation) -> Bytes;
 
-    /// Which request a payload asks for.
+    /// Decodes the request id from a payload.
     fn request_of(payload: &Bytes) -> Request;
 
-    /// Whether `answer` refuses a request whose id stood for another operation before; `None` where
-    /// the machine does not compare operations.
+    /// Whether `answer` refuses a request whose id was used for another operation. `None` if the machine does not detect that.
     fn refuses_reuse(answer: Option<&Self::Answer>) -> Option<bool> {
         let _ = answer;
         None
     }
 
-    /// Applies an entry with a payload. `None`: the client had promised not to repeat this request,
-    /// so it is not carried out.
+    /// Applies an entry with a payload. Returns `None`, and skips it, if the client has already acknowledged this request.
     fn apply(&mut self, position: Position, payload: &Bytes) -> Option<Self::Answer>;
 
-    /// Applies several, as one batch where the machine can.
+    /// Applies several entries, as one batch if the machine can.
     fn apply_batch(&mut self, entries: &[(Position, Bytes)]) -> Vec<Option<Self::Answer>> {
         entries.iter().map(|(position, payload)| self.apply(*position, payload)).collect()
     }
@@ -161,50 +150,50 @@ pub trait StateMachine: Clone + Debug {
     /// Answers a read.
     fn read(&self, operation: &Self::Operation) -> Self::Answer;
 
-    /// Whether an entry with this payload may change what a read is answered: a leader that reads by a lease it
-    /// inherited asks. Saying yes is always right.
+    /// Whether an entry with this payload may change a read's answer. A leader needs this to read on an inherited lease. `true` is always
+    /// safe.
     fn touches(payload: &Bytes, read: &Self::Operation) -> bool {
         let _ = (payload, read);
         true
     }
 
-    /// The whole state.
+    /// Serialises the whole state.
     fn snapshot(&self, position: Position) -> Bytes;
 
-    /// The state of a snapshot.
+    /// Restores a state from a snapshot.
     ///
     /// # Errors
-    /// Where the bytes are not a snapshot.
+    /// If the bytes are not a snapshot.
     fn restore(group: GroupId, position: Position, snapshot: &Bytes) -> Result<Self, String>;
 
-    /// The state of a snapshot, put in the place of this one: by default nothing of this one is used.
+    /// Restores a snapshot over this state. The default uses nothing of this state.
     ///
     /// # Errors
-    /// Where the bytes are not a snapshot.
+    /// If the bytes are not a snapshot.
     fn replaced(&self, group: GroupId, position: Position, snapshot: &Bytes) -> Result<Self, String> {
         Self::restore(group, position, snapshot)
     }
 
-    /// This state after a restart of its process: what is only in memory is gone.
+    /// This state after a process restart, without its volatile parts.
     #[must_use]
     fn restarted(&self) -> Self {
         self.clone()
     }
 
-    /// A number that differs where two states differ.
+    /// A hash of the state.
     fn digest(&self) -> u64;
 
-    /// Where this state differs from the one that the log gives, in words: told where their digests do.
+    /// Describes how this state differs from the expected one. It is called when their digests differ.
     fn difference(&self, expected: &Self) -> String {
         difference::told(("the log gives", expected), ("the replica has", self))
     }
 
-    /// What the payload of an entry asks for, in words.
+    /// Describes an entry's payload.
     fn describe(payload: &Bytes) -> String {
         format!("{} bytes", payload.len())
     }
 
-    /// How many entries lie between two comparisons of digests: 1 where they are cheap.
+    /// The number of entries between two comparisons of digests. Use 1 if digests are cheap.
     const DIGEST_EVERY: u64 = 16;
 
     /// Whether runs also draw the host layer's settings and faults: states in memory or flushed lazily, automatic compaction,
@@ -214,13 +203,13 @@ pub trait StateMachine: Clone + Debug {
     /// See [`Machine::invariant`].
     ///
     /// # Errors
-    /// Where the state is impossible.
+    /// A description of the violated invariant.
     fn invariant(&self) -> Result<(), String>;
 
-    /// Looks at the whole state, however long it takes; done seldom.
+    /// Checks the whole state. It is called rarely, and may be slow.
     ///
     /// # Errors
-    /// Where the state is impossible.
+    /// A description of the violated invariant.
     fn audit(&self) -> Result<(), String> {
         self.invariant()
     }

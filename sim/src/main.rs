@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// A simulated second allocates tens of thousands of small things.
+/// A simulated second makes tens of thousands of small allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

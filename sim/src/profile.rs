@@ -1,8 +1,7 @@
-//! How rough a run is: drawn once, at its beginning.
+//! A run's profile: its sizes, limits and fault rates, drawn once at its start.
 //!
-//! Every class of fault is wholly off in some runs, because faults hide each other: a cluster that
-//! never gets to elect a leader shows nothing about snapshots ("swarm testing", Groce et al. 2012).
-//! All zeros give the calmest run there is: three hosts, one group, and nothing ever fails.
+//! Each class of faults is disabled in some runs, because faults mask each other: a cluster that never elects a leader does not exercise
+//! snapshots ("swarm testing", Groce et al. 2012). All zeros give the calmest run: three hosts, one group and no faults.
 
 mod trouble;
 
@@ -15,72 +14,72 @@ use trouble::Trouble;
 
 use crate::choice::{Chooser, Topic};
 
-/// What a run is made of. Chances are in permille.
+/// The parameters of a run. Chances are in permille.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// Hosts at the start; each holds one replica of every group.
     pub hosts: u32,
-    /// So many of them are witnesses.
+    /// How many of the hosts are witnesses.
     pub witnesses: u32,
-    /// Whether groups with witnesses are content with one copy of what is in their entries, at first.
+    /// Whether groups with witnesses initially commit with a single full copy of an entry.
     pub lone_copy: bool,
     /// Raft groups.
     pub groups: u32,
-    /// How long faults happen. The last phases come on top.
+    /// The length of the fault phase. The final phases add to it.
     pub chaos: Duration,
-    /// How often a leader is heard of.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// A follower's patience.
+    /// The election timeout.
     pub election: Duration,
-    /// How long a leader without work is silent at most.
+    /// The longest time for which an idle leader sends no heartbeats.
     pub hibernation: Option<Duration>,
-    /// How much longer every second host waits for a leader.
+    /// The extra election delay of every second host.
     pub election_delay: Duration,
     /// Payload bytes kept for followers that are behind.
     pub retained_bytes: u64,
-    /// Bounds of every replica.
+    /// The limits of every replica.
     pub limits: Limits,
     /// Bytes of log entries a host keeps in memory.
     pub cache_bytes: u64,
-    /// Bytes of a segment of the log.
+    /// The size of a log segment in bytes.
     pub segment_bytes: u64,
-    /// Bytes that a snapshot claims beside its own, at most.
+    /// The maximum padding of a snapshot in bytes.
     pub snapshot_padding: u64,
-    /// Entries applied at once, at most.
+    /// The maximum number of entries applied in one batch.
     pub apply_batch: u64,
-    /// Clients, and the pause between their operations.
+    /// The number of clients.
     pub clients: u32,
     /// Mean time between two operations of one client.
     pub think: Duration,
-    /// How long a client waits for an answer, and how often it asks before it gives up.
+    /// A client's request timeout, and its number of attempts before it gives up.
     pub patience: (Duration, u32),
-    /// Values that one operation writes at once, at most: each is an entry.
+    /// The maximum number of values that one operation writes, each as an entry.
     pub burst: u64,
     /// Chance that a client uses an id twice.
     pub reused_ids: u32,
-    /// Chance that a read may rest on a lease.
+    /// Chance that a read may use a lease.
     pub leased_reads: u32,
-    /// Faults of the network.
+    /// Network faults.
     pub network: NetworkFaults,
-    /// Faults of processes.
+    /// Process faults.
     pub process: ProcessFaults,
-    /// Faults of disks.
+    /// Disk faults.
     pub disk: DiskFaults,
-    /// Faults of clocks.
+    /// Clock faults.
     pub clock: ClockFaults,
-    /// Changes of members and compaction.
+    /// Membership changes and compaction.
     pub administration: Administration,
-    /// Chance that a piece of work in a process is late, and how late at most.
+    /// Chance that a process's background work is delayed, and the maximum delay.
     pub late: (u32, Duration),
-    /// Chance that entries for a message are read late, and how late at most.
+    /// Chance that reading the entries for a message is delayed, and the maximum delay.
     pub late_reads: (u32, Duration),
-    /// Whether a sequential explanation of the whole history is searched for.
+    /// Whether the history is checked for linearizability.
     pub judged: bool,
     /// Mean time between two faults.
     pub fault_every: Duration,
 }
 
-/// Faults of the network.
+/// Network faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkFaults {
     /// Chance that a message is lost.
@@ -89,62 +88,59 @@ pub struct NetworkFaults {
     pub duplication: u32,
     /// Chance that a message arrives once more, seconds later.
     pub replay: u32,
-    /// Chance that a message is late, and how late at most: so messages overtake each other.
+    /// Chance that a message is delayed, and the maximum delay. This reorders messages.
     pub late: (u32, Duration),
-    /// Whether nothing else overtakes another message, as on a stream: so it is when everything works.
+    /// Whether delivery is otherwise FIFO, as on a healthy stream.
     pub in_order: bool,
-    /// Weight of changes of links.
+    /// Weight of network partitions and other link changes.
     pub partitions: u32,
-    /// Weight of answers of one follower that are lost for a while.
+    /// Weight of losing one follower's replies for a while.
     pub lost_answers: u32,
-    /// Chance that a connection is reported as closed while a refusal is on its way over it; and whether one is while a
-    /// follower's answers are lost.
+    /// Chance that a connection is reported as closed while it carries a rejection, or while a follower's replies are lost.
     pub closings: u32,
-    /// Messages on one link; more are lost.
+    /// The capacity of a link in messages. Further ones are dropped.
     pub queue_max: u32,
-    /// Entries and parts of snapshots that are lost, in parts per million: never drawn, see
-    /// [`FailureRate`].
+    /// The loss rate of entries and snapshot chunks, in parts per million. It is never drawn: see [`FailureRate`].
     pub failed_replication: u32,
 }
 
 impl NetworkFaults {
-    /// The same as a node's configuration has it.
+    /// That loss rate as a fraction, as in a node's configuration.
     #[must_use]
     pub fn failure_rate(&self) -> f32 {
         (f64::from(self.failed_replication) / 1e6) as f32
     }
 }
 
-/// Faults of processes: weights of what happens when a fault is due.
+/// Process faults, as weights for the choice of the next fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessFaults {
     /// A process is killed, and started again later.
     pub crashes: u32,
     /// All processes, or a majority, are killed at once.
     pub outages: u32,
-    /// A process stands still while its clock runs on.
+    /// A process is paused while its clock keeps running.
     pub pauses: u32,
     /// A data directory is lost.
     pub wipes: u32,
-    /// A completion of an earlier life, or one told twice.
+    /// A write completion is duplicated, or comes from an earlier incarnation.
     pub stale_completions: u32,
-    /// A leader loses its followers to another one, and does not hear of it yet.
+    /// A leader is replaced without learning of it yet.
     pub depositions: u32,
-    /// A host hears that another's connection was closed, or is told to stand for election.
+    /// A host is notified that a connection closed, or is told to campaign.
     pub hints: u32,
-    /// Chance that a message which matters (a vote, an acknowledgement) is followed by a crash of
-    /// its sender or its receiver, or cuts its receiver off; and that a leader dies as soon as it is
-    /// elected.
+    /// Chance that a critical message (a vote, an acknowledgement) is followed by a crash of its sender or receiver, or by the receiver's
+    /// isolation. Also the chance that a leader dies right after its election.
     pub aimed_crashes: u32,
     /// Chance that a process is killed inside a write that holds a term and its entries, or that begins a segment.
     pub torn_writes: u32,
-    /// Chance that a leader's voters restart while it is deposed, within what they promised it.
+    /// Chance that a deposed leader's voters restart while their lease promises are still valid.
     pub broken_promises: u32,
-    /// Chance that a node ends as soon as a group that it leads hibernates, while nobody asks for anything.
+    /// Chance that a node goes down as soon as a group that it leads hibernates, while clients are idle.
     pub silent_ends: u32,
 }
 
-/// Faults of disks: weights, but for the first.
+/// Disk faults. Most fields are weights.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFaults {
     /// How long a write and its flush take at most.
@@ -155,71 +151,69 @@ pub struct DiskFaults {
     pub full: u32,
     /// A flush fails.
     pub failed_flushes: u32,
-    /// Bits flip, sectors cannot be read, a write goes elsewhere.
+    /// Bit flips, unreadable sectors and misdirected writes.
     pub damage: u32,
-    /// Whether all damage is to what is in entries, which others have.
+    /// Whether damage is limited to entry payloads that other replicas hold.
     pub spoils_only: bool,
     /// Chance that a snapshot cannot be built.
     pub failed_builds: u32,
 }
 
-/// Faults of clocks.
+/// Clock faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClockFaults {
-    /// How much faster or slower a host's clock runs at most, in parts per million.
+    /// The maximum clock drift in either direction, in parts per million.
     pub drift_ppm: u32,
     /// Weight of clocks that jump forward.
     pub jumps: u32,
     /// Whether hosts know bounds of wall time.
     pub wall: bool,
-    /// Whether those bounds may lie far from the truth: never drawn, see [`Clocks`].
+    /// Whether those bounds may be badly wrong. It is never drawn: see [`Clocks`].
     pub false_wall: bool,
-    /// What leases rest on. Never less than what clocks really do, but for [`Clocks`]: no lease survives a clock that
-    /// jumps.
+    /// The assumptions of leases. They cover the actual clock faults unless [`Clocks`] says otherwise. No lease survives a clock jump.
     pub lease: Option<LeaseTerms>,
 }
 
-/// What operators do: weights.
+/// Operator actions, as weights and chances.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Administration {
-    /// The group shall have other voters.
+    /// Weight of changing a group's voters.
     pub resizes: u32,
-    /// Chance that an operator who looks after a group wants another leader.
+    /// Chance that an operator who visits a group transfers its leadership.
     pub transfers: u32,
-    /// Chance that an operator does not wait for what came before.
+    /// Chance that an operator does not wait for the previous change.
     pub impatience: u32,
     /// Chance after an apply that the log is compacted.
     pub compactions: u32,
     /// How many entries a compaction leaves at most.
     pub kept_entries: u64,
-    /// Payload bytes it leaves at most, whoever needs them.
+    /// The hard limit on the payload bytes that it leaves, even if followers need more.
     pub most_bytes: u64,
-    /// Chance that nodes which are lost or not needed any more are no longer listed, and that others hear of it late.
+    /// Chance that lost or unneeded nodes are removed from the routing table, and that others learn of it late.
     pub unlisted: u32,
 }
 
-/// How much a run shall hold.
+/// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Scale {
     /// As the profile draws it.
     #[default]
     Drawn,
-    /// What speed is measured with: five hosts, one group, a minute, 20 operations a second.
+    /// The workload for measuring speed: five hosts, one group, a minute, 20 operations a second.
     Benchmark,
-    /// Two to four seconds in which faults are close together, few clients, small snapshots, and a
-    /// search for a sequential explanation in every run: for fuzzers, which run thousands.
+    /// Two to four seconds of frequent faults, with few clients, small snapshots and a linearizability check. It suits fuzzers, which do
+    /// thousands of runs.
     Short,
 }
 
-/// The share of messages with entries or parts of a snapshot that never arrive while faults happen:
-/// what `ReplicationConfig::failure_rate` of the cluster's configuration asks for. Nothing outside
-/// of the simulator honours it.
+/// The share of messages with entries or snapshot chunks that are dropped during the fault phase, as `ReplicationConfig::failure_rate`
+/// specifies. Only the simulator honours that setting.
 #[derive(Clone, Copy, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(try_from = "f32")]
 pub struct FailureRate(f32);
 
 impl FailureRate {
-    /// A share of 1; nothing where the number is none.
+    /// Returns `None` unless `share` is between 0 and 1.
     #[must_use]
     pub fn new(share: f32) -> Option<Self> {
         (0.0..=1.0).contains(&share).then_some(Self(share))
@@ -267,10 +261,10 @@ pub enum Clocks {
     FalseWall,
 }
 
-/// What whoever starts a run decides; the rest is drawn.
+/// The parameters that the caller fixes. The rest of the profile is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Default)]
 pub struct Setup {
-    /// How much the run holds.
+    /// The size of the run.
     pub scale: Scale,
     /// How often replication fails, beside all other faults.
     pub failure_rate: FailureRate,
@@ -301,8 +295,8 @@ impl Profile {
                 self.clock.lease = self.clock.lease.map(|terms| LeaseTerms { drift_ppm: 0, ..terms });
             }
             Clocks::FalseWall => {
-                // Only where the log is the lease does anybody look at them, and only a leader that may not commit yet:
-                // so leaders are deposed one right after the other, and nothing else happens to them.
+                // Only log-based leases read wall clocks, and only on a leader that may not commit yet. So leaders are deposed in quick
+                // succession, with no other faults.
                 let calm = Self::draw(&mut Chooser::calm(), Scale::Drawn);
                 self.process = ProcessFaults { depositions: 1, ..calm.process };
                 (self.network, self.disk) = (calm.network, calm.disk);
@@ -424,7 +418,7 @@ impl Profile {
             profile.groups = 1;
             profile.chaos = Duration::from_secs(60);
             profile.heartbeat = millis(50);
-            // Most of them wait for an answer, because there are faults.
+            // Under faults, most clients are waiting for a reply.
             profile.clients = 10;
             profile.think = millis(170);
             profile.patience = (millis(1_500), 6);
@@ -436,12 +430,12 @@ impl Profile {
         profile
     }
 
-    /// Draws what leases rest on, now that it is known what clocks do.
+    /// Draws the lease settings, which depend on the clock faults.
     fn lease(&mut self, pick: &mut impl FnMut(&[u64]) -> u64) {
         let election = u64::try_from(self.election.as_millis()).expect("short");
         let promise = u32::try_from(election * pick(&[2, 1, 4]) / 2).expect("short");
         let by_log = pick(&[0, 0, 1]) == 1;
-        // Longer than a restart and an election take: so one who has just restarted may have to wait.
+        // Longer than a restart plus an election, so that a restarted node may have to wait.
         let promise = if by_log { promise * small(pick(&[1, 4])) } else { promise };
         self.leased_reads = self.leased_reads.max(small(pick(&[0, 500, 900])));
         if self.leased_reads > 0 && self.clock.jumps == 0 {
@@ -453,7 +447,7 @@ impl Profile {
         }
     }
 
-    /// Draws who is a witness. At least three are not, unless one copy is accepted.
+    /// Draws the witnesses. At least three hosts are full replicas, unless a single copy is accepted.
     fn witness(&mut self, pick: &mut impl FnMut(&[u64]) -> u64) {
         let most = match self.hosts {
             0..=2 => 0,
@@ -477,13 +471,13 @@ impl Profile {
         self.judged = true;
     }
 
-    /// Everything works from now on.
+    /// Turns faults off.
     pub fn calm_down(&mut self) {
         let calm = Self::draw(&mut Chooser::calm(), Scale::Drawn);
         self.reused_ids = 0;
         self.network = NetworkFaults { in_order: true, ..calm.network };
         self.process = calm.process;
-        // That a snapshot fails now and then excuses nobody: it is built the next time.
+        // Occasional snapshot failures stay on. They must not block progress, since the build is retried.
         self.disk = DiskFaults { failed_builds: self.disk.failed_builds, ..calm.disk };
         self.clock = ClockFaults { jumps: calm.clock.jumps, ..self.clock };
         self.administration.resizes = 0;
@@ -497,7 +491,7 @@ impl Profile {
     }
 }
 
-/// In most runs the bounds of production; in others everything comes one by one.
+/// Most runs use the production limits. Others use tiny ones, so that nothing is batched.
 fn draw_limits(pick: &mut impl FnMut(&[u64]) -> u64) -> Limits {
     let default = Limits::default();
     let size = |number: u64| usize::try_from(number).expect("numbers of the lists are small");

@@ -1,8 +1,7 @@
-//! A run as a page to look at: a lane for each host over time, what clients asked below, and what
-//! happened last in words.
+//! The HTML report of a run: a timeline with a lane for each host, the client operations below it, and the last events as text.
 //!
-//! The page is one file that asks nothing of any network. What it holds is bounded (`report/collect.rs`);
-//! what was left out stands at its end. The same run gives the same bytes.
+//! The page is one self-contained file. Its size is bounded (`report/collect.rs`), and its end lists what was omitted. The same run gives
+//! the same bytes.
 
 mod collect;
 mod html;
@@ -11,16 +10,16 @@ pub use html::page;
 #[cfg(not(madsim))]
 pub(crate) use html::page_of_lines;
 
-/// What stands over the picture.
+/// The header of a report.
 #[derive(Clone, Debug)]
 pub struct Heading {
     /// What was run: `seed 17`.
     pub title: String,
-    /// What is replicated.
+    /// The state machine's name.
     pub machine: String,
     /// Commands that repeat the run.
     pub commands: Vec<String>,
-    /// The choices of the run in words, where they are few.
+    /// A description of the run's choices, if there are few.
     pub schedule: Vec<String>,
 }
 

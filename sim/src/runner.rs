@@ -1,4 +1,4 @@
-//! Running seeds, and what comes of them.
+//! Runs seeds and schedules, and collects their outcomes.
 
 use std::{
     cell::{Cell, RefCell},
@@ -21,12 +21,12 @@ use crate::{
 thread_local! {
     /// Where the last panic of this thread happened.
     static PANICKED: RefCell<Option<String>> = const { RefCell::new(None) };
-    /// Whether this thread is in a run, whose panics are told by its outcome.
+    /// Whether this thread is in a run, whose outcome reports its panics.
     static RUNNING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Lets panics inside of runs be told as what failed, instead of printed: the engine's assertions
-/// are checks. Other panics are printed, as before.
+/// Installs a panic hook that reports panics inside runs as violations, since the engine's assertions are checks. Other panics are still
+/// printed.
 pub fn silence_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -50,18 +50,18 @@ pub fn cpu_time() -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// What did not hold, if anything.
+    /// The failed check, if any.
     pub violation: Option<Violation>,
     /// Hash of every event.
     pub hash: u64,
-    /// Events.
+    /// The number of events.
     pub events: u64,
     /// Simulated time.
     pub simulated: Duration,
-    /// What was met.
+    /// The situations that occurred.
     pub situations: Situations,
 }
 
@@ -90,7 +90,7 @@ pub fn run_world<M: StateMachine>(world: &mut World<M>) -> Outcome {
     run_world_until(world, TrueTime::MAX)
 }
 
-/// Does something in which a panic is a violation like any other.
+/// Runs `work`, and turns a panic into a violation.
 pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Violation> {
     RUNNING.set(true);
     let caught = catch_unwind(AssertUnwindSafe(work));
@@ -137,8 +137,8 @@ pub fn run_schedule<M: StateMachine>(schedule: &Schedule, setup: impl Into<Setup
     run_source::<M>(Recorded::new(schedule), setup)
 }
 
-/// Runs the choices of a source and notes those that are not calm. A run that goes beyond `until`
-/// while faults still happen ends there: whoever shrinks does not care how it would have gone on.
+/// Runs the choices of a source and records those that are not calm. A run that is still in its fault phase at `until` stops there, since
+/// the shrinker does not need the rest.
 #[must_use]
 pub fn attempt<M: StateMachine>(
     source: impl Source + 'static,
@@ -157,20 +157,20 @@ pub fn attempt<M: StateMachine>(
     }
 }
 
-/// A failing run, made small.
+/// A shrunk failing run.
 #[derive(Clone, Debug)]
 pub struct Small {
-    /// What fails in it.
+    /// Its violation.
     pub violation: Violation,
-    /// The choices there were.
+    /// The number of choices before shrinking.
     pub before: usize,
     /// The choices that are left.
     pub schedule: Schedule,
-    /// How often the world was run for it.
+    /// The number of runs that shrinking took.
     pub runs: u64,
 }
 
-/// Makes a run small: the fewest choices that fail the same check. Nothing where it does not fail.
+/// Shrinks a run to the fewest choices that fail the same check. Returns `None` if the run does not fail.
 #[must_use]
 pub fn shrink<M: StateMachine>(
     source: impl Source + 'static,
@@ -182,7 +182,7 @@ pub fn shrink<M: StateMachine>(
     shrink_by(Box::new(source), effort, &run, |schedule| run_schedule::<M>(schedule, setup))
 }
 
-/// The same for runs of any kind.
+/// Like [`shrink()`], for runs of any kind.
 pub(crate) fn shrink_by(
     source: Box<dyn Source>,
     effort: Effort,
@@ -207,7 +207,7 @@ pub fn read_world<M: StateMachine>(
     (outcome, world)
 }
 
-/// Nanoseconds as seconds to read.
+/// Converts nanoseconds to seconds for display.
 #[must_use]
 pub fn seconds(at: TrueTime) -> f64 {
     Duration::from_nanos(at).as_secs_f64()
@@ -226,7 +226,7 @@ mod tests {
         situations::Situation,
     };
 
-    /// A machine whose state is one part only, and which a calm client never reads.
+    /// A machine with a single key, which a calm client never reads.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
     struct Counter(u64);
 

@@ -1,20 +1,16 @@
-//! Making a failing run small: fewer choices that are not calm, until taking any more of them out
-//! makes the failure go away (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing
-//! input", 2002).
+//! Shrinking by delta debugging: removes non-calm choices from a failing run until removing any more makes it pass (Zeller and Hildebrandt,
+//! "Simplifying and isolating failure-inducing input", 2002).
 //!
-//! What goes is tried from coarse to fine: all of a topic (all delays, all flips of bits), all of a
-//! host, a link or a client, each choice of the profile, all of a fault or of a client's turn, then
-//! pieces of the rest, from halves to single choices. Every success is replaced by what the run
-//! really asked for up to the failure, so what comes later, and what nobody asks for any more, goes
-//! by itself.
+//! Cuts go from coarse to fine: a whole topic (all delays, all bit flips); a host, link or client; each choice of the profile; a fault or a
+//! client's turn; then pieces of the rest, from halves to single choices. After a successful cut, the schedule becomes the choices that the
+//! run actually drew before it failed, which drops later and unused ones.
 //!
-//! Some failures need luck more than they need any one choice: without the ten thousand delays
-//! around it, the same story meets another time-out. So where cutting alone leaves many, the run is
-//! also drawn again, with the profile and the topics that are left and everything else calm
-//! ([`Redraw`]), and the smallest run that fails the same check goes on. That is also how a long run
-//! begins, because cutting it would take too long. A run that fails another check is another failure.
+//! Some failures depend on timing more than on any one choice: without its ten thousand delays, the same scenario hits another timeout. So
+//! if cutting leaves many choices, runs are also redrawn with the remaining profile and topics, and everything else calm ([`Redraw`]). The
+//! smallest that fails the same check is kept. Long runs are redrawn first, because cutting them is too slow. A run that fails another
+//! check does not count.
 //!
-//! Runs are tried on several threads, yet the result is that of trying them one after the other.
+//! Candidates run on several threads, with the same result as if they ran sequentially.
 
 mod cuts;
 mod redraw;
@@ -33,26 +29,26 @@ use crate::{
     history::TrueTime,
 };
 
-/// A schedule that was made small.
+/// A shrunk schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shrunk {
-    /// What is left.
+    /// The remaining choices.
     pub schedule: Schedule,
-    /// How often the world was run for it.
+    /// The number of runs that shrinking took.
     pub runs: u64,
 }
 
 /// A choice, and when it was made.
 pub type Noted = (TrueTime, Choice);
 
-/// What came of trying a run.
+/// The result of one candidate run.
 #[derive(Clone, Debug)]
 pub struct Attempt {
     /// The check that failed, if one did.
     pub check: Option<Check>,
     /// The choices that were made and are not calm, and when.
     pub choices: Vec<Noted>,
-    /// How long calm waits are in it.
+    /// The lengths of the run's calm waits.
     pub waits: Waits,
     /// Events, the measure of effort.
     pub events: u64,
@@ -60,12 +56,12 @@ pub struct Attempt {
     pub at: TrueTime,
 }
 
-/// How much effort shrinking may take. All but the threads decide the result.
+/// The budget for shrinking. The number of threads does not affect the result.
 #[derive(Clone, Copy, Debug)]
 pub struct Effort {
-    /// Runs, at most.
+    /// The maximum number of runs.
     pub runs: u64,
-    /// Events in all runs together, at most.
+    /// The maximum number of events over all runs.
     pub events: u64,
     /// Threads.
     pub jobs: usize,
@@ -79,11 +75,10 @@ impl Default for Effort {
     }
 }
 
-/// Runs the choices of a source and says what came of it. The run may end at the time given, failed
-/// or not.
+/// Runs the choices of a source. The run may stop at the given time, whether or not it has failed.
 pub type Run<'a> = &'a (dyn Fn(Box<dyn Source>, TrueTime) -> Attempt + Sync);
 
-/// Makes a schedule small that fails `check`.
+/// Shrinks a schedule that fails `check`.
 pub fn shrink(schedule: &Schedule, check: Check, effort: Effort, run: Run<'_>) -> Shrunk {
     let mut search = Search {
         best: schedule.choices.clone(),
@@ -96,7 +91,7 @@ pub fn shrink(schedule: &Schedule, check: Check, effort: Effort, run: Run<'_>) -
         effort,
         run,
     };
-    // The run itself first, to know when it fails.
+    // Run the original first, to learn when it fails.
     let attempts = search.try_together(&[Trial::Cut(search.best.clone())]);
     for attempt in attempts.into_iter().filter(|attempt| attempt.check == Some(check)) {
         search.spend(&attempt);
@@ -106,7 +101,7 @@ pub fn shrink(schedule: &Schedule, check: Check, effort: Effort, run: Run<'_>) -
     Shrunk { schedule: Schedule { choices: search.best }, runs: search.spent.runs }
 }
 
-/// A choice by its place.
+/// Identifies a choice.
 type Key = (Point, u32);
 
 fn key(choice: &Choice) -> Key {
@@ -115,15 +110,15 @@ fn key(choice: &Choice) -> Key {
 
 /// Below this many choices each is worth a run of its own.
 const FEW: usize = 400;
-/// With at most this many, nothing is drawn again.
+/// Schedules of at most this many choices are not redrawn.
 const SMALL: usize = 40;
-/// Runs drawn again at a time; the smallest that fails is taken.
+/// The number of runs redrawn at a time. The smallest that fails is kept.
 const DRAWN_TOGETHER: u64 = 24;
-/// With more than this, smaller runs are looked for before this one is cut.
+/// Schedules with more choices than this are redrawn before they are cut.
 const MANY: usize = 1_000;
-/// So often that may bring nothing.
+/// The limit on consecutive redraws without progress.
 const IN_VAIN_MAX: u32 = 3;
-/// What such runs do without, of a thousand parts of what this one is made of.
+/// The shares of the current run's settings and topics that redrawn runs omit, in permille.
 const SHARES: [u64; 4] = [0, 150, 300, 500];
 
 /// A run to try.
@@ -141,11 +136,11 @@ struct Spent {
 
 struct Search<'a> {
     best: Vec<Choice>,
-    /// The same, with their moments.
+    /// The same choices with their times.
     noted: Vec<Noted>,
     waits: Waits,
     failed_at: TrueTime,
-    /// Later than this a candidate's run need not go.
+    /// The time at which a candidate run may stop.
     until: TrueTime,
     check: Check,
     spent: Spent,
@@ -172,8 +167,8 @@ impl Search<'_> {
         self.cut_finely();
     }
 
-    /// A long run with much in it is dear to cut, and its like may fail sooner, with less in it: such runs are
-    /// drawn, each with a part of what this one is made of, as long as that helps.
+    /// A long, busy run is expensive to cut, and a similar one may fail sooner with fewer choices. Draws such runs from subsets of its
+    /// settings and topics for as long as that helps.
     fn draw_smaller(&mut self, salt: &mut u64) {
         let mut in_vain = 0;
         while self.best.len() > MANY && in_vain < IN_VAIN_MAX && self.spent.events < self.effort.events / 2 {
@@ -191,7 +186,7 @@ impl Search<'_> {
         self.spent.runs >= self.effort.runs || self.spent.events >= self.effort.events
     }
 
-    /// Coarse pieces, until they do not help any more.
+    /// Makes coarse cuts until they stop helping.
     fn cut_coarsely(&mut self) {
         loop {
             let before = self.best.len();
@@ -206,14 +201,14 @@ impl Search<'_> {
                 self.cut_all(&cuts::pieces(&self.best, pieces));
                 pieces *= 2;
             }
-            // Once more as long as it is worth it.
+            // Repeat while a pass removes more than a tenth.
             if self.is_over() || self.best.len() * 10 >= before * 9 {
                 return;
             }
         }
     }
 
-    /// Says the same times in fewer choices.
+    /// Expresses the same event times in fewer choices.
     fn retime(&mut self) {
         if self.waits == Waits::default() {
             // Nothing waits for a time in such runs.
@@ -225,7 +220,7 @@ impl Search<'_> {
         }
     }
 
-    /// Single choices, until none can go.
+    /// Removes single choices until none can be removed.
     fn cut_finely(&mut self) {
         loop {
             let before = self.best.len();
@@ -245,11 +240,11 @@ impl Search<'_> {
         }
     }
 
-    /// Tries to take each of these out, one after the other.
+    /// Tries each cut in turn.
     fn cut_all(&mut self, cuts: &[BTreeSet<Key>]) {
         let mut next = 0;
         while next < cuts.len() && !self.is_over() {
-            // Each as if those before it fail; after a success those behind it are cut from what is left.
+            // Each trial assumes that the earlier ones fail. After a success, the later cuts are retried on the remainder.
             let mut trials = Vec::new();
             let mut end = next;
             while end < cuts.len() && trials.len() < self.jobs() {
@@ -374,7 +369,7 @@ impl Search<'_> {
     }
 }
 
-/// A candidate may fail this much later than what it was cut from, besides half of its time.
+/// A candidate may fail this much later than its parent, plus half of the parent's time.
 const SLACK_NANOS: TrueTime = 2_000_000_000;
 
 #[cfg(test)]

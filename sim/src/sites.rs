@@ -17,7 +17,7 @@ impl Sides {
 
 #[cfg(kotoba_mutants)]
 impl Sides {
-    /// Those of this process so far.
+    /// The sides that this process has reached so far.
     pub(crate) fn reached() -> Self {
         Self { sides: kotoba_base::mutants::sites::reached() }
     }

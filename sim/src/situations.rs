@@ -1,4 +1,4 @@
-//! What really happened in a run: a run that exercised nothing proves nothing.
+//! Coverage counters for the situations that a run reached. A run that exercised nothing proves nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ macro_rules! situations {
         }
 
         impl Situation {
-            /// All of them.
+            /// All situations.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// Its name in reports.
@@ -24,7 +24,7 @@ macro_rules! situations {
                 }
             }
 
-            /// Whether it is a fault that the simulator makes, not something that follows from one.
+            /// Whether it is an injected fault, as opposed to a consequence of one.
             #[must_use]
             pub const fn is_fault(self) -> bool {
                 matches!(
@@ -74,7 +74,7 @@ macro_rules! situations {
 }
 
 situations! {
-    /// A leader without work announced a silence.
+    /// An idle leader announced hibernation.
     Rested = "beats-before-a-silence",
     /// A replica was elected.
     Elected = "elections",
@@ -86,19 +86,19 @@ situations! {
     WriteAnswered = "writes-answered",
     /// A read was answered.
     ReadAnswered = "reads-answered",
-    /// A leader with a lease was asked for a read that may rest on it.
+    /// A leader with a lease received a read that may use it.
     ReadByLease = "reads-by-lease",
-    /// A new leader read by a lease it had inherited, beside entries in limbo.
+    /// A new leader served a read on an inherited lease, while it had entries in limbo.
     ReadInherited = "reads-by-inherited-lease",
-    /// A follower was told at which index it may serve a read.
+    /// A follower received a read index.
     ReadAtFollower = "reads-at-followers",
-    /// A client asked again, because it had no answer.
+    /// A client retried an unanswered request.
     Retried = "requests-retried",
     /// A client gave up on an operation.
     GivenUp = "requests-given-up",
-    /// A request stood in the log twice.
+    /// A request appeared in the log twice.
     Repeated = "requests-repeated-in-the-log",
-    /// A request was refused because its client was done with it.
+    /// A request was refused because its client had already acknowledged it.
     RefusedAsOver = "requests-refused-as-over",
     /// A client used an id for another operation.
     IdReused = "ids-reused",
@@ -110,7 +110,7 @@ situations! {
     RefusedBusy = "proposals-refused-busy",
     /// A snapshot was built.
     SnapshotBuilt = "snapshots-built",
-    /// A follower sent another a part of a snapshot in the leader's place.
+    /// A follower sent a snapshot chunk to another on the leader's behalf.
     SnapshotDelegated = "snapshot-parts-sent-by-followers",
     /// A snapshot was installed.
     SnapshotInstalled = "snapshots-installed",
@@ -122,25 +122,25 @@ situations! {
     Purged = "purges",
     /// Entries were read back from disk to be sent or applied.
     ReadFromDisk = "entries-read-from-disk",
-    /// Entries could not be gathered.
+    /// The entries for a message could not be read.
     GatherFailed = "gathers-failed",
-    /// A change of members was appended.
+    /// A configuration change was appended.
     MembersChanged = "member-changes",
-    /// Several voters were changed at once.
+    /// Several voters were changed at once, by joint consensus.
     JointChange = "member-changes-joint",
-    /// A change of members was refused.
+    /// A configuration change was refused.
     MembersRefused = "member-changes-refused",
-    /// A change of members was taken back by a truncation.
+    /// A truncation rolled back a configuration change.
     MembersRolledBack = "member-changes-rolled-back",
-    /// A leader was to hand leadership over, and stepped down.
+    /// A leadership transfer ended with the leader stepping down.
     HandedOver = "leaderships-handed-over",
-    /// A leader was to hand leadership over, and leads on.
+    /// A leadership transfer ended with the leader still in office.
     KeptLeadership = "leaderships-kept",
     /// A process was killed.
     Crashed = "crashes",
     /// A process was killed while its disk was writing.
     CrashedWriting = "crashes-inside-disk-operations",
-    /// A process died and its machine lived on: what was not flushed is still read.
+    /// A process died without its machine, so unflushed data is still readable.
     DiedAlone = "crashes-of-the-process-alone",
     /// Every process was killed at once.
     Outage = "outages-of-a-majority",
@@ -148,7 +148,7 @@ situations! {
     TornTail = "torn-tails-cut",
     /// A restart kept a batch that had not been reported.
     UnreportedKept = "unreported-batches-kept",
-    /// A process stood still.
+    /// A process was paused.
     Paused = "pauses",
     /// A data directory was lost.
     Wiped = "directories-wiped",
@@ -160,17 +160,17 @@ situations! {
     FlushFailed = "flushes-failed",
     /// A bit flipped, or a sector became unreadable.
     Damaged = "damages",
-    /// A write went elsewhere: one place lacks it, another one lost what it held.
+    /// A write was misdirected: its target lacks it, and another location was overwritten.
     Misdirected = "writes-misdirected",
-    /// A disk was harmed before what another one had lost was made good.
+    /// A disk was damaged before another disk's loss was repaired.
     HarmedTogether = "disks-harmed-together",
-    /// What is in an entry was spoilt on a disk.
+    /// An entry's payload was corrupted on a disk.
     Spoilt = "entries-spoilt",
-    /// Entries were spoilt on several disks before any was back.
+    /// Entries were corrupted on several disks before any was repaired.
     SpoiltTogether = "entries-spoilt-together",
-    /// A replica had back from others all that its disk had spoilt.
+    /// A replica refetched all its corrupted entries from its peers.
     Mended = "disks-mended",
-    /// A restart found and named damage.
+    /// A restart detected and reported damage.
     DamageFound = "damages-found",
     /// A clock jumped.
     ClockJumped = "clock-jumps",
@@ -178,13 +178,13 @@ situations! {
     Partitioned = "partitions",
     /// A leader's followers were told that it is gone.
     Deposed = "leaders-deposed",
-    /// The answers of one follower were lost for a while.
+    /// One follower's replies were lost for a while.
     AnswersLost = "answers-lost",
     /// A snapshot could not be built.
     BuildFailed = "snapshot-builds-failed",
     /// One copy of a term or vote was damaged.
     PromiseDamaged = "promises-damaged",
-    /// A host outside the core was broken and not dead.
+    /// A host outside the healthy core was faulty but still running.
     BrokenAlive = "hosts-broken-alive",
     /// A link was clogged and released.
     Clogged = "links-clogged",
@@ -192,33 +192,33 @@ situations! {
     MessageLost = "messages-lost",
     /// A link opened and closed again and again.
     Flapping = "links-flapping",
-    /// A node was told that a connection was closed, or stood for election without a reason.
+    /// A node was notified that a connection closed, or was told to campaign.
     ConnectionsBroken = "connections-broken",
     /// A message arrived twice.
     MessageRepeated = "messages-repeated",
     /// A message overtook another one.
     MessageOvertaken = "messages-late",
-    /// A completion was reported twice, or from an earlier life.
+    /// A completion was reported twice, or came from an earlier incarnation.
     StaleCompletion = "stale-completions",
-    /// A piece of work was late.
+    /// Background work was delayed.
     Late = "late-work",
     /// A process was killed inside the write that begins a segment.
     TornSegment = "crashes-while-a-segment-begins",
     /// A process was killed inside a write that holds a term and entries of it.
     TornTerm = "crashes-inside-a-term-and-its-entries",
-    /// The voters of a leader restarted within what they had promised it.
+    /// A leader's voters restarted while their lease promises were still valid.
     PromisesBroken = "restarts-within-lease-promises",
-    /// A connection was reported as closed ahead of what had come over it.
+    /// A connection was reported as closed before its last messages were delivered.
     ClosedAhead = "connections-closed-ahead-of-an-answer",
     /// A connection was reported as closed while its window was full.
     ClosedUnderLoad = "connections-closed-with-full-windows",
-    /// A node was no longer listed.
+    /// A node was removed from the routing table.
     Unlisted = "nodes-no-longer-listed",
-    /// A node ended while a group that it led hibernated, and nobody asked for anything.
+    /// The leader of a hibernating group went down while clients were idle.
     EndedSilently = "leaders-lost-while-hibernating",
-    /// What was spoilt on one disk was forgotten by all others.
+    /// An entry that was corrupted on one disk was compacted away on all others.
     Forgotten = "spoilt-entries-forgotten-by-others",
-    /// A replica began with a damaged log.
+    /// A replica started with a damaged log.
     BeganDamaged = "replicas-started-damaged",
     /// A leader noticed that a disk had lost what it had acknowledged.
     LossNoticed = "lost-acknowledgements-noticed",
@@ -228,27 +228,27 @@ situations! {
     TransactionAborted = "transactions-aborted",
     /// A reader found a row locked.
     LockedRowRead = "locked-rows-read",
-    /// The locks of a transaction were removed by somebody who met them.
+    /// A transaction's locks were resolved by another that ran into them.
     LocksRemoved = "locks-removed",
     /// A coordinator died with its transaction under way.
     CoordinatorDied = "coordinators-died",
     /// An edge was written while its target was deleted.
     EdgeRefused = "edges-refused-after-the-write",
-    /// The search found a sequential explanation of a run's history.
+    /// The checker found a linearization of the run's history.
     Explained = "histories-explained",
-    /// The search for a sequential explanation took too long: it says nothing.
+    /// The linearizability check ran out of steps without a verdict.
     Unexplained = "histories-not-decided",
 }
 
 impl Situation {
-    /// The number of full-length world runs from which never meeting the situation is a failure.
+    /// The number of full-length runs of the fast engine from which never reaching the situation is a failure.
     ///
-    /// At the share of seeds measured to meet it, so many runs meet it 30 times or more. Even at half that share, fewer than
-    /// one batch in a million misses it by chance.
+    /// At its measured rate, that many runs reach it 30 times or more. Even at half that rate, fewer than one batch in a million misses it
+    /// by chance.
     #[must_use]
     pub const fn expected_within(self) -> Option<u64> {
         match self {
-            // Only some machines compare what is asked under an id, and every search should come to an end.
+            // Only some machines detect reused ids, and every linearizability check should finish.
             Self::Unexplained | Self::IdReused => None,
             // Only transactions have them.
             Self::TransactionCommitted
@@ -300,7 +300,7 @@ impl Probe {
     ];
 }
 
-/// How often each situation was met.
+/// How often each situation occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situations([u64; Situation::ALL.len() + Probe::EXPECTED.len()]);
 
@@ -311,7 +311,7 @@ impl Default for Situations {
 }
 
 impl Situations {
-    /// Counts one.
+    /// Counts one occurrence.
     pub fn count(&mut self, situation: Situation) {
         self.0[situation as usize] += 1;
         crate::feedback::visit(situation as u64);
@@ -321,7 +321,7 @@ impl Situations {
         self.0[Situation::ALL.len() + probe as usize] += 1;
     }
 
-    /// How often it was met.
+    /// How often a situation occurred.
     #[must_use]
     pub fn of(&self, situation: Situation) -> u64 {
         self.0[situation as usize]
@@ -344,7 +344,7 @@ impl Situations {
             .insert_all()
     }
 
-    /// What was met besides faults, by name.
+    /// The counts of all situations other than faults, by name.
     #[must_use]
     pub fn met(&self) -> BTreeMap<&'static str, u64> {
         self.named(|situation| !situation.is_fault())

@@ -1,11 +1,10 @@
-//! XXH3 of what comes in many small pieces, as derived implementations of `Hash` write it: gathered
-//! first, because each call of the hash function costs more than its bytes do.
+//! Buffered XXH3 for the many small writes of derived `Hash` implementations, where the cost of a call exceeds that of its bytes.
 
 use std::{fmt, hash::Hasher};
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// Bytes gathered at most.
+/// The buffer size in bytes.
 const ROOM: usize = 1024;
 
 /// A hasher whose result depends on the bytes alone, not on how they were cut into pieces.

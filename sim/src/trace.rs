@@ -1,4 +1,4 @@
-//! What happened, event by event: as a hash, always, and as lines to read, where somebody does.
+//! The event trace of a run: always hashed, and kept as readable lines on request.
 
 use std::hash::{Hash, Hasher};
 
@@ -7,26 +7,26 @@ use serde::Serialize;
 
 use crate::{history::TrueTime, stream_hash::StreamHash};
 
-/// Something a person may want to see.
+/// One readable event.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Line {
-    /// When.
+    /// The time of the event.
     pub at: TrueTime,
-    /// What kind of thing it is.
+    /// The kind of event.
     pub kind: Kind,
-    /// The host it happened to, where it happened to one.
+    /// The host on which it happened, if any.
     pub host: Option<u32>,
     /// The host a message came from.
     pub from: Option<u32>,
     /// When that message was sent.
     pub sent: Option<TrueTime>,
-    /// What a picture needs to know of it besides.
+    /// Structured data for the report's timeline.
     pub detail: Detail,
-    /// In words.
+    /// A description.
     pub text: String,
 }
 
-/// What a picture of a run needs to know of a line.
+/// The data of a line that the report's timeline needs.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub enum Detail {
     /// Nothing.
@@ -42,18 +42,18 @@ pub enum Detail {
     },
     /// A message, or several of a kind.
     Message {
-        /// The group, where it is about one.
+        /// The group, if the message is for a single one.
         group: Option<GroupId>,
         /// The term of its sender.
         term: Term,
-        /// What it says.
+        /// The type of message.
         of: MessageKind,
     },
-    /// The host's process runs from now on.
+    /// The host's process started.
     Started,
-    /// It does not run any more.
+    /// The process was killed.
     Killed,
-    /// It stands still until then.
+    /// The process is paused until this time.
     Paused(TrueTime),
     /// The host lost its data directory.
     Wiped,
@@ -62,7 +62,7 @@ pub enum Detail {
 }
 
 impl Detail {
-    /// What a message says, where the line is about one.
+    /// The type of message, if the line is about one.
     #[must_use]
     pub const fn message(&self) -> Option<MessageKind> {
         match self {
@@ -81,62 +81,62 @@ impl Detail {
 /// A role, as it is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum Role {
-    /// Follows, or waits for a leader.
+    /// A follower, with or without a leader.
     Follower,
-    /// Asks whether it would win.
+    /// A pre-candidate.
     PreVote,
-    /// Stands for election.
+    /// A candidate.
     Candidate,
-    /// Leads.
+    /// The leader.
     Leader,
     /// Stopped after a failed write.
     Faulted,
-    /// Follows without a vote.
+    /// A non-voting follower.
     Learner,
 }
 
-/// What a message says.
+/// The type of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum MessageKind {
-    /// A vote is asked for.
+    /// A vote request.
     RequestVote,
-    /// A vote is given or refused.
+    /// The reply to a vote request.
     RequestVoteReply,
-    /// A log is extended.
+    /// Entries to append.
     Append,
-    /// An append is answered.
+    /// The reply to an append.
     AppendReply,
-    /// A leader is alive.
+    /// A leader's heartbeat.
     Heartbeat,
-    /// A heartbeat is answered.
+    /// The reply to a heartbeat.
     HeartbeatReply,
-    /// A part of a snapshot.
+    /// A snapshot chunk.
     SnapshotChunk,
-    /// A part of a snapshot is answered.
+    /// The reply to a snapshot chunk.
     SnapshotReply,
-    /// A follower wants to read.
+    /// A follower's request for a read index.
     ReadIndex,
-    /// A follower is told at which index.
+    /// The leader's reply with the read index.
     ReadIndexReply,
-    /// Heartbeats and answers to heartbeats of several groups.
+    /// Coalesced heartbeats and heartbeat replies of several groups.
     Heartbeats,
-    /// A leader wants another to take over.
+    /// A leader's request that its transfer target campaign now.
     TimeoutNow,
 }
 
-/// How much a message tells of a run.
+/// How significant a message is to the reader of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// Somebody is alive. There are many.
+    /// Liveness traffic, which is plentiful.
     Light,
-    /// Somebody works: entries, reads.
+    /// Regular work: entries and reads.
     Usual,
-    /// Somebody may lead, or hold another state, from now on.
+    /// Messages that may change the leader or replace a state.
     Heavy,
 }
 
 impl MessageKind {
-    /// How much it tells of a run.
+    /// How significant this type of message is.
     #[must_use]
     pub const fn weight(self) -> Weight {
         match self {
@@ -151,18 +151,18 @@ impl MessageKind {
     }
 }
 
-/// What a link does, as it is drawn.
+/// The state of a link, as it is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum LinkCondition {
-    /// Lets everything through.
+    /// Delivers all messages.
     Open,
-    /// Loses everything.
+    /// Drops all messages.
     Cut,
-    /// Holds everything.
+    /// Holds back all messages.
     Clogged,
 }
 
-/// What kind of thing happened.
+/// The kind of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -182,11 +182,11 @@ pub enum Kind {
     Process,
     /// A fault of network, disk or clock began or ended.
     Fault,
-    /// Members changed.
+    /// The membership changed.
     Members,
     /// A snapshot was built, received, installed.
     Snapshot,
-    /// A client asked or was answered.
+    /// A client sent a request or received a reply.
     Client,
     /// The run entered another phase.
     Phase,
@@ -221,7 +221,7 @@ impl Trace {
         Self { lines: Some(Vec::new()), ..Self::hashing() }
     }
 
-    /// An event happened.
+    /// Adds an event to the hash.
     pub(crate) fn event(&mut self, at: TrueTime, host: u32, what: &impl Hash) {
         self.events += 1;
         self.hasher.write_u64(at);
@@ -229,7 +229,7 @@ impl Trace {
         what.hash(&mut self.hasher);
     }
 
-    /// Whether lines are kept: only then is it worth to make one.
+    /// Whether lines are kept, and so worth formatting.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.lines.is_some()

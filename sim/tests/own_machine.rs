@@ -1,5 +1,4 @@
-//! The program that one line makes of somebody's own state machine: the example `bank`, as people use it. The example has
-//! tests of its own, which run here as well.
+//! Tests the one-line program for a custom state machine, using the example `bank`. The example's own tests run here too.
 
 #[allow(dead_code, reason = "its main function is that of the example")]
 #[path = "../examples/bank.rs"]

@@ -27,7 +27,7 @@ const STRUCTURES: &[(u8, &str)] = &[
     (0x58, "iff"),
     (0x59, "ifff"),
 ];
-/// Coordinate systems, a change of the clocks, and the calendar's ends.
+/// Coordinate system ids, a daylight saving transition, and the limits of the calendar.
 const NUMBERS: &[i64] =
     &[4326, 9157, 1_603_587_600, 64_800, -31_557_014_135_596_800, 31_556_889_832_780_799, i64::MIN, i64::MAX];
 
@@ -45,7 +45,7 @@ fn greeting(major: u8, minor: u8) -> Vec<u8> {
     [[0x60, 0x60, 0xB0, 0x17], [0, 0, minor, major], [0; 4], [0; 4], [0; 4]].concat()
 }
 
-/// All from the first byte to the credentials.
+/// The bytes from the handshake to the credentials.
 pub(super) fn log_on(major: u8, minor: u8) -> Vec<u8> {
     let mut bytes = [greeting(major, minor), chunked(b"\xB1\x01\xA0", 3)].concat();
     if (major, minor) >= (5, 1) {
@@ -54,7 +54,7 @@ pub(super) fn log_on(major: u8, minor: u8) -> Vec<u8> {
     bytes
 }
 
-/// A message, as a rule.
+/// The next message, which is usually well-formed.
 pub(super) fn next(choices: &mut Choices<'_>) -> Vec<u8> {
     let (head, fields): (&[u8], _) = match choices.below(16) {
         0 | 1 => (RUN, "mm"),
@@ -115,7 +115,7 @@ fn value(choices: &mut Choices<'_>, kind: char, depth: usize, to: &mut Vec<u8>) 
     }
 }
 
-/// A message in parts of this length.
+/// A message in chunks of this length.
 pub(super) fn chunked(message: &[u8], length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     for part in message.chunks(length).chain([&[][..]]) {

@@ -1,4 +1,4 @@
-//! The embedder: answers requests, and keeps its own account of what may be asked.
+//! The embedder, which answers requests and independently tracks which ones are allowed.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -43,7 +43,7 @@ impl Embedder {
         self.reached.reach_if(!self.connection.has_room(), "no room");
     }
 
-    /// Takes a request or answers one. Whether there was any.
+    /// Takes a request or answers one. Returns whether there was any.
     pub(super) fn step(&mut self, choices: &mut Choices<'_>) -> bool {
         if let Some(request) = self.connection.poll_request() {
             assert!(self.fits(&request), "{request:?} cannot be asked now");
@@ -138,7 +138,7 @@ impl Embedder {
         }
         // As texts, since a float may not equal itself.
         let sent = format!("{parameters:?}");
-        // Bolt 4 tells moments on local clocks, unless the client asks for UTC as in Bolt 5. One of them is what came.
+        // Bolt 4 encodes date-times in local time, unless the client asks for UTC as in Bolt 5. One of the two must match the input.
         let versions = [Version { major: 5, minor: 4 }, self.connection.version().expect("it is agreed on")];
         let row = [Value::Map(Arc::new(parameters))];
         let is_same = |version| echo(version, &row).is_some_and(|back| format!("{back:?}") == sent);

@@ -22,7 +22,7 @@ pub(super) struct Author {
 }
 
 impl Author {
-    /// How far behind the last entry the next one stands.
+    /// The index gap to the next entry.
     pub(super) fn gap(&self, choices: &mut Choices<'_>) -> u64 {
         match choices.below(32) {
             31 => IDLE_ENTRIES - 40 + choices.below(80),

@@ -1,4 +1,4 @@
-//! The rules of the graph and of its sessions, as plainly as they can be said.
+//! A naive reference model of the graph and its sessions.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl TwinEntity {
 struct TwinClient {
     open_from: u64,
     last_used: u64,
-    /// What tells the operation from others, and its outcome.
+    /// Each operation's fingerprint and outcome.
     outcomes: BTreeMap<u64, (Vec<u8>, Outcome)>,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Twin {
     checks_targets: bool,
 }
 
-/// A sweep comes every so many entries. With few clients one sweep reaches all.
+/// The number of entries between sweeps. With few clients one sweep reaches all.
 const SWEEP_ENTRIES: u64 = 32;
 
 impl Twin {
@@ -177,13 +177,13 @@ impl Twin {
         if self.is_deleted(entity) || !target_lives { Err(GraphError::Deleted { cid }) } else { Ok(()) }
     }
 
-    /// The life that an edge's target is found in.
+    /// The current generation of an edge's target.
     pub(super) fn life_of_target(&self, edge: Cid) -> Generation {
         let ends = self.entities.get(&edge).and_then(|entity| entity.ends.as_ref());
         Generation(ends.map_or(0, |ends| self.generation(ends.target)))
     }
 
-    /// Deleted, or an edge whose source's life is over.
+    /// Whether an entity is deleted, or is an edge whose source's generation has ended.
     pub(super) fn is_deleted(&self, entity: &TwinEntity) -> bool {
         entity.current().deleted || entity.ends.as_ref().is_some_and(|ends| !self.source_lives(ends))
     }
@@ -197,7 +197,7 @@ impl Twin {
         (!node.deleted).then_some(node.generation)
     }
 
-    /// The life an honest coordinator would name.
+    /// The generation that a correct coordinator would send.
     pub(super) fn generation(&self, node: Cid) -> u64 {
         self.living_generation(node).map_or(0, |generation| generation.0)
     }
@@ -251,7 +251,7 @@ impl Twin {
         (cid, version)
     }
 
-    /// What the state shows to have been reached.
+    /// Records the situations that this state proves were reached.
     pub(super) fn note(&self, situations: &mut Situations) {
         situations.reach_if(self.swept, "idle sessions swept");
         for entity in self.entities.values() {
@@ -265,7 +265,7 @@ impl Twin {
     }
 }
 
-/// What tells operations apart: their bytes, but for the target's life.
+/// An operation's fingerprint: its bytes without the target's generation.
 fn print_of(operation: &GraphOperation) -> Vec<u8> {
     let command = Command::execute("", RequestId(0), RequestId(0), operation.clone()).expect("a short name");
     let mut print = command.encode().to_vec();

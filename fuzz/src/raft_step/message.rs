@@ -1,5 +1,5 @@
-//! Well-formed but hostile messages: mostly what a leader, follower or candidate could say at this moment,
-//! with one thing or another that none would.
+//! Well-formed but hostile messages: mostly plausible ones for the replica's current state, with some fields that no correct peer would
+//! send.
 
 use std::{rc::Rc, time::Duration};
 
@@ -57,7 +57,7 @@ struct Liar<'c, 'b, 's> {
     built: &'s [Position],
 }
 
-/// Where arithmetic ends.
+/// Values at the limits of arithmetic.
 const EXTREMES: [u64; 5] = [1 << 62, (1 << 62) + 1, (1 << 63) - 1, u64::MAX - 1, u64::MAX];
 
 impl Liar<'_, '_, '_> {
@@ -139,7 +139,7 @@ impl Liar<'_, '_, '_> {
             configuration.lone_copy = true;
         }
         if !self.choices.once_in(6) {
-            // Mostly what every honest replica makes of it.
+            // Usually normalize it as a correct replica would.
             configuration.outgoing.clear();
             configuration.voters.sort_unstable();
             configuration.voters.dedup();
@@ -296,7 +296,7 @@ impl Liar<'_, '_, '_> {
     }
 
     fn question(&mut self) -> ReadIndexId {
-        // The first life of the replica, and its first questions.
+        // Ids from the replica's first incarnations and first read index requests.
         ReadIndexId { boot: BootEpoch(1 + self.choices.below(2)), number: 1 + self.choices.below(3) }
     }
 

@@ -1,7 +1,7 @@
-//! What a replica may say, given which of its writes were *reported* durable.
+//! Checks what a replica sends against the writes that were *reported* durable.
 //!
-//! The shell's disk is ahead of the reports, so it would let a promise pass that the replica had no right
-//! to give yet. Here each write counts once it and every write before it were reported.
+//! The shell's disk is ahead of the reports, so checking against it would accept premature promises. Here a write counts once it and all
+//! earlier writes were reported.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ use kotoba_db_cluster::{
 
 use super::{OWN, shell::Shell};
 
-/// What was promised, and what may be.
+/// The promises made so far, and those that are allowed.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     /// Term and vote that would certainly survive a crash.
@@ -28,7 +28,7 @@ pub(super) struct Promises {
     entries: BTreeMap<Index, Term>,
     /// Writes asked for, in order, and whether each was reported.
     writes: VecDeque<(WritePlan, bool)>,
-    /// Whom this replica voted for, over all its lives.
+    /// This replica's votes, across all its incarnations.
     votes: BTreeMap<Term, ReplicaId>,
     /// The last index that a leader said anything about, by leader and term.
     told: BTreeMap<(ReplicaId, Term), Index>,
@@ -51,13 +51,13 @@ impl Promises {
         self.start = shell.disk.start.position;
         self.entries = shell.disk.entries.iter().map(|(&index, entry)| (index, entry.term)).collect();
         self.writes.clear();
-        // What was only heard to be committed is forgotten; what was applied is not.
+        // A restart forgets the commit index, but not the applied index.
         self.committed = shell.disk.state.applied;
         self.reads.clear();
         self.repair_requests.clear();
     }
 
-    /// A remote says this.
+    /// Records a message from a peer.
     pub(super) fn told(&mut self, message: &Message) {
         if let Body::AppendReply(AppendReply { outcome: AppendOutcome::Rejected { prev, hint }, .. }) =
             message.body
@@ -85,7 +85,7 @@ impl Promises {
         *told = reaches.max(*told);
     }
 
-    /// A read is asked for.
+    /// Records a read request.
     pub(super) fn asked(&mut self, read: ReadId) {
         self.reads.insert(read);
     }
@@ -133,7 +133,7 @@ impl Promises {
         index <= self.start.index || self.entries.contains_key(&index)
     }
 
-    /// Checks everything the replica said in answer to one input.
+    /// Checks all outputs of one input.
     pub(super) fn check(&mut self, shell: &Shell, outputs: &[Output]) {
         let faulted = shell.replica().status().role.role == RoleKind::Faulted;
         for output in outputs {
@@ -239,7 +239,7 @@ impl Promises {
                 let promised = matches!(body, Body::HeartbeatReply(reply) if reply.promised);
                 assert!(!promised || known.promise.is_some(), "a promise is durable before it is given");
             }
-            // In the place of one who leads.
+            // A chunk that is sent on the leader's behalf.
             Body::SnapshotChunk(chunk) if chunk.delegated => {
                 assert_eq!(known.term, *term, "a term is durable before anything is said in it");
             }
@@ -278,7 +278,7 @@ impl Promises {
     }
 }
 
-/// Bounds of what one input may bring forth.
+/// Checks the limits on the outputs of one input.
 fn check_limits(outputs: &[Output]) {
     let mut appends: BTreeMap<ReplicaId, usize> = BTreeMap::new();
     let mut chunks: BTreeMap<ReplicaId, u64> = BTreeMap::new();
@@ -312,12 +312,12 @@ fn check_limits(outputs: &[Output]) {
             | Body::TimeoutNow(_) => {}
         }
     }
-    // A window that was emptied by this very input is filled once more, and a probe or a question may come along.
+    // A window that was emptied by this very input is filled once more, and a probe or a request may come along.
     assert!(appends.values().all(|&count| count <= INFLIGHT_MESSAGES_MAX + 2), "{appends:?}");
     assert!(chunks.values().all(|&count| count <= SNAPSHOT_CHUNKS_IN_FLIGHT_MAX + 1), "{chunks:?}");
 }
 
-/// What an output shows to have been reached.
+/// The situation that an output proves was reached.
 pub(super) fn situation_of(output: &Output) -> Option<&'static str> {
     Some(match output {
         Output::Write(plan) if plan.install.is_some() => "a snapshot installed",

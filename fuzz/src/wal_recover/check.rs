@@ -1,4 +1,4 @@
-//! What must be true of a log that was opened.
+//! Checks of a recovered log.
 
 use kotoba_db_cluster::{
     raft::{BootEpoch, HardState, Limits, Now, Replica, ReplicaId, Restored, Settings, Timing},
@@ -11,8 +11,8 @@ use super::{
     model::{Model, ModelGroup, Promises},
 };
 
-/// After a crash and nothing worse: no damage, and the whole log as one of `allowed` says, except that any of
-/// the terms and votes about to be promised may come back alone. Returns what was found.
+/// After a plain crash there is no damage, and the log equals one of `allowed`, except that pending terms and votes may survive alone.
+/// Returns what was found.
 pub(super) fn sound(
     disk: &impl ReadDisk,
     recovery: &Recovery,
@@ -42,7 +42,7 @@ pub(super) fn sound(
     found
 }
 
-/// After damage: what may be relied on, by how much was broken.
+/// Checks the guarantees that remain after damage of this extent.
 pub(super) fn damaged(disk: &impl ReadDisk, recovery: &Recovery, history: &History, extent: Extent) {
     match extent {
         Extent::Nothing => {
@@ -60,8 +60,8 @@ pub(super) fn damaged(disk: &impl ReadDisk, recovery: &Recovery, history: &Histo
     }
 }
 
-/// A write that was acknowledged is found again, or its group is reported damaged; but for the last batch
-/// of a log that was not closed before the power failed.
+/// An acknowledged write is recovered, or its group is reported as damaged. The exception is the last batch of a log that was not closed
+/// before a power loss.
 fn nothing_silent(disk: &impl ReadDisk, recovery: &Recovery, history: &History) {
     let History { previous, acknowledged, attempted, promises, marked, .. } = history;
     let mut allowed = vec![acknowledged, attempted];
@@ -104,7 +104,7 @@ fn nothing_silent(disk: &impl ReadDisk, recovery: &Recovery, history: &History) 
     }
 }
 
-/// Whatever can be read was once written, there and so.
+/// Everything that is read back was once written with that position and content.
 fn nothing_invented(disk: &impl ReadDisk, recovery: &Recovery, history: &History) {
     for (&id, group) in &recovery.groups {
         let hard_state = group.hard_state;
@@ -189,7 +189,7 @@ fn take_up(id: GroupId, group: &RecoveredGroup, extent: Extent) {
     assert!(taken.is_ok() || !is_sound, "group {id} is whole, and the core refuses it: {:?}", taken.err());
 }
 
-/// A log that was opened is opened again: nothing changes, and no damage is forgotten.
+/// Reopening a log changes nothing, and forgets no damage.
 pub(super) fn stable(first: &Recovery, second: &Recovery) {
     assert_eq!(first.groups.len(), second.groups.len(), "no group comes or goes by opening a log");
     for (id, before) in &first.groups {

@@ -1,4 +1,4 @@
-//! What a disk does to a log: one thing it promises to notice, or more than it can.
+//! Disk damage: single faults that the log must detect, and larger ones that it need not.
 
 use kotoba_db_cluster::storage::wal::{Disk, MemDisk, ReadDisk};
 
@@ -7,13 +7,13 @@ use crate::choices::Choices;
 /// How much was broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// Nothing: what a crash left.
+    /// Only the effects of a crash.
     Nothing,
-    /// One bit or one sector: never silent.
+    /// One bit or one sector, which must always be detected.
     One,
-    /// Several, or whole files: nothing is invented, and more is not promised.
+    /// Several sectors or whole files. The only guarantee is that no data is invented.
     Several,
-    /// Structures with right checksums that say what no writer would: nothing panics.
+    /// Impossible structures with valid checksums. The only guarantee is that nothing panics.
     Forged,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn pick_file(choices: &mut Choices<'_>, disk: &MemDisk) -> Option<(St
     Some((name, contents))
 }
 
-/// A place where something is written, mostly.
+/// An offset, usually of written data.
 fn pick_offset(choices: &mut Choices<'_>, contents: &[u8]) -> usize {
     let at = choices.place(contents.len());
     if choices.once_in(8) {
@@ -83,7 +83,7 @@ fn break_sector(choices: &mut Choices<'_>, disk: &mut MemDisk) {
             disk.put(&name, contents);
         }
         _ => {
-            // A write that went to the wrong place.
+            // A misdirected write.
             let Some((_, other)) = pick_file(choices, disk) else { return };
             let from = pick_offset(choices, &other);
             let other = &other[from - from % SECTOR..];

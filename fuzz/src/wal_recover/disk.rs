@@ -24,7 +24,7 @@ impl SharedDisk {
         *self.0.borrow_mut() = disk;
     }
 
-    /// Lets it break.
+    /// Accesses the disk, to inject faults.
     pub(super) fn with(&self, change: impl FnOnce(&mut MemDisk)) {
         change(&mut self.0.borrow_mut());
     }

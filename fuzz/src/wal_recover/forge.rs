@@ -1,5 +1,5 @@
-//! Structures whose checksums are right and whose contents are absurd. No crash and no rot makes them; a
-//! program with a fault could, and one damage in four billion does.
+//! Forges structures with valid checksums and absurd contents. Crashes and bit rot do not produce them, but a buggy program could, as does
+//! one corruption in four billion.
 
 use kotoba_db_cluster::{
     raft::{BootEpoch, Configuration, HardState, Index, Position, Promise, ReplicaId, SnapshotMeta, Term},
@@ -108,14 +108,14 @@ impl File {
         self.put(at, &mark.encode(at as u64, &self.seal));
     }
 
-    /// Where structures of a kind stand.
+    /// The offsets of the structures of one kind.
     fn places(&self, stands: impl Fn(&[u8], u64) -> bool) -> Vec<usize> {
         let start = usize::try_from(DATA_START).expect("small");
         let all = (start..self.contents.len()).step_by(ALIGNMENT);
         all.filter(|&at| stands(&self.contents[at..], at as u64)).take(64).collect()
     }
 
-    /// The place of such a structure, or any.
+    /// The offset of such a structure, or any offset.
     fn place(&self, choices: &mut Choices<'_>, stands: impl Fn(&[u8], u64) -> bool) -> usize {
         let places = self.places(stands);
         match choices.pick(&places) {

@@ -1,4 +1,4 @@
-//! A log's life up to the moment it is damaged: writes, restarts, crashes, full disks, failed flushes.
+//! A log's history before it is damaged: writes, restarts, crashes, full disks and failed flushes.
 
 use bytes::Bytes;
 use kotoba_db_cluster::{
@@ -36,7 +36,7 @@ pub(super) struct History {
     pub(super) written: Written,
 }
 
-/// Lives through what the choices say.
+/// Runs the operations that the choices select.
 pub(super) fn live(choices: &mut Choices<'_>, situations: &mut Situations) -> History {
     let rewrite_bytes_max = choices.pick(&[2 << 20, 0, 600]).unwrap_or(0);
     let options = WalOptions { segment_bytes: SEGMENT_BYTES_MIN, rewrite_bytes_max, ..WalOptions::new(LOG) };
@@ -105,7 +105,7 @@ impl Log<'_, '_> {
                 self.take_up(&recovery);
             }
             Err(error) => {
-                // The disk that failed is the one that was told to.
+                // Only an injected disk fault may fail the opening.
                 assert!(matches!(error, OpenError::Disk { .. }), "{error}");
                 self.writer = None;
             }
@@ -127,7 +127,7 @@ impl Log<'_, '_> {
         self.previous.clone_from(&self.acknowledged);
     }
 
-    /// The process ends and begins again; the machine keeps what was written.
+    /// Restarts the process. Unflushed writes survive.
     fn restart(&mut self) {
         let Some(writer) = self.writer.take() else { return self.crash() };
         if self.choices.once_in(2) && writer.close().is_err() {
@@ -285,7 +285,7 @@ impl Log<'_, '_> {
         SnapshotMeta { position, configuration: Configuration::of_voters(voters).expect("some voters") }
     }
 
-    /// Entries behind `before`; no two are alike.
+    /// Unique entries that follow `before`.
     fn entries(&mut self, before: Position, term: Term, count: u64) -> Vec<Entry> {
         (1..=count).map(|step| self.entry(Index(before.index.0 + step), term)).collect()
     }
@@ -309,7 +309,7 @@ impl Log<'_, '_> {
         Entry { index, term, kind, payload: Bytes::from(payload) }
     }
 
-    /// However the process ends, a disk without faults is left. Mostly the machine crashes behind it.
+    /// Ends the process, and leaves a disk without pending faults. Usually the machine then crashes.
     fn end(mut self) -> History {
         let closes = self.choices.once_in(2);
         let closed = match self.writer.take() {

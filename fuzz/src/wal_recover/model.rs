@@ -1,4 +1,4 @@
-//! What was written, as plainly as it can be said.
+//! A naive reference model of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

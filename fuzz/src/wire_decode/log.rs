@@ -1,4 +1,4 @@
-//! The structures of the log, with right checksums.
+//! The structures of the log, with valid checksums.
 
 use kotoba_db_cluster::storage::wal::{
     LogId, SegmentNumber,
@@ -13,7 +13,7 @@ use crate::{Situations, choices::Choices};
 const LOG: LogId = LogId(*b"a log of fuzzing");
 const SEGMENT: SegmentNumber = SegmentNumber(7);
 
-/// What stands before the bytes under every checksum but the header's (see `docs/internals/wal-format.md`).
+/// The prefix that every checksum but the header's also covers (see `docs/internals/wal-format.md`).
 fn checksum(offset: u64, covered: &[u8]) -> [u8; 4] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&LOG.0);

@@ -4,8 +4,7 @@ use kotoba_db_cluster::placement::{MetaCommand, MetaState};
 
 use crate::Situations;
 
-/// A command behind its length, then a state: a state that decodes bears every command, and stays one that
-/// decodes.
+/// A length-prefixed command, then a state. A state that decodes must tolerate every command, and still decode afterwards.
 pub(super) fn state_and_command(bytes: &[u8], situations: &mut Situations) -> Option<()> {
     let (&length, rest) = bytes.split_first()?;
     let (command, state) = rest.split_at_checked(usize::from(length))?;

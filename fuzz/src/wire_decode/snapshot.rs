@@ -1,4 +1,4 @@
-//! A group's state from another node: as bytes, and as rows whose checksums are right.
+//! Snapshots of a group's state: as raw bytes, and as rows with valid checksums.
 
 use std::{io::Cursor, ops::ControlFlow, sync::LazyLock};
 
@@ -54,8 +54,7 @@ const VERSIONS: [(u8, FeatureLevel); 2] = [(1, FeatureLevel::FIRST), (2, Feature
 static SAMPLES: LazyLock<[(u8, Vec<Row>); 2]> =
     LazyLock::new(|| VERSIONS.map(|(version, level)| (version, rows_in(&sample(level)))));
 
-/// A real state's rows, changed, under right checksums: the import takes them or not; what it takes can be
-/// read, and commands can be applied to it, with an error at worst.
+/// Mutates a real state's rows under valid checksums. If the import accepts them, reads and commands may fail but must not panic.
 pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Option<()> {
     let (version, mut rows) = SAMPLES[choices.place(2)].clone();
     let changes = choices.below(5);
@@ -98,7 +97,7 @@ pub(super) fn rows(mut choices: Choices<'_>, situations: &mut Situations) -> Opt
     Some(())
 }
 
-/// The stream of a state with everything there is: nodes, edges, versions, lives, sessions.
+/// The stream of a state with every kind of row: nodes, edges, versions, generations, sessions.
 fn sample(level: FeatureLevel) -> Vec<Vec<u8>> {
     let store = MemoryStore::new();
     let start = Position::new(Index(1), Term(1));
@@ -188,7 +187,7 @@ fn change(choices: &mut Choices<'_>, rows: &mut Vec<Row>) {
             rows.push((key, value));
         }
         2 => {
-            // What one row says stands in another's place.
+            // One row gets another row's value.
             let other = choices.place(rows.len());
             let value = rows[other].1.clone();
             rows[at].1 = value;
@@ -203,7 +202,7 @@ fn change(choices: &mut Choices<'_>, rows: &mut Vec<Row>) {
         }
         5 => flip(choices, &mut rows[at].0),
         6 => {
-            // A number somewhere becomes as large as can be.
+            // Set some number to its maximum.
             let value = &mut rows[at].1;
             if value.len() >= 8 {
                 let from = choices.place(value.len() - 7);
@@ -269,7 +268,7 @@ fn read_all(store: &MemoryStore, rows: &[Row]) {
     let _ = by_property(store, GROUP, "x", &Value::Int(1), &page);
 }
 
-/// Where the rows are whole, the digest stays that of all rows; where they are not, an error is the worst.
+/// With intact rows, the incremental digest must stay correct. With damaged ones, an error is the worst outcome.
 fn apply_all(choices: &mut Choices<'_>, store: &MemoryStore, from: Index, whole: bool) {
     let Ok(mut machine) = GraphMachine::open(store, GROUP) else { return };
     let offset = choices.below(20);

@@ -1,11 +1,11 @@
-//! A disk that loses what was not flushed.
+//! Simulates power loss by interposing on the flush calls.
 //!
-//! Files are written by the system as always; only `fsync` and `fdatasync` are ours. They note what is durable from then
-//! on: a file's bytes, or a directory's names. At any moment the power may fail: what is left then has, for each page and
-//! each name that changed since, the old one or the new one, in any combination.
+//! Files are written normally, and only `fsync` and `fdatasync` are replaced. They record what becomes durable: a file's bytes, or a
+//! directory's entries. A power loss leaves either the old or the new version of each page and each entry that changed since, in any
+//! combination.
 //!
-//! It may be small too: then the flush of a file that has grown fails while all files together are larger, as where a file system finds
-//! room for bytes only when they are flushed.
+//! The disk can also have a size. Flushing a file that has grown then fails while the files exceed it, as on a file system with delayed
+//! allocation.
 
 use std::{
     collections::BTreeMap,
@@ -24,10 +24,10 @@ const PAGE: usize = 4096;
 
 /// The directory that is watched; one at a time.
 static ROOT: Mutex<Option<PathBuf>> = Mutex::new(None);
-/// What is on its disk. Held while somebody looks at what a loss of power leaves, which is in another directory.
+/// The state of its disk. The lock is held while a crash image, which is in another directory, is checked.
 static DISK: Mutex<Option<Disk>> = Mutex::new(None);
 
-/// Names a file as long as it exists: numbers are used again.
+/// Identifies a file while it exists. Inode numbers alone are reused.
 type FileId = (u64, Option<SystemTime>);
 type Names = BTreeMap<String, FileId>;
 
@@ -43,14 +43,14 @@ struct Disk {
     /// Names in directories as they were flushed last.
     directories: BTreeMap<FileId, Names>,
     random: StdRng,
-    /// One flush of so many is one at which the power fails.
+    /// The power fails at one flush in this many.
     one_in: u32,
     on_failure: OnFailure,
-    /// Bytes that files had more when they were flushed than the time before.
+    /// The total growth of files between their flushes, in bytes.
     written: u64,
     /// Bytes that all files together may have.
     size: u64,
-    /// Other flushes that find no room, of directories too.
+    /// Selects other flushes, also of directories, that fail for lack of space.
     refuses: Refuses,
     /// Flushes that failed.
     refused: u64,
@@ -70,12 +70,12 @@ pub(crate) fn resize(bytes: u64) {
     lock(&DISK).as_mut().expect("a directory is watched").size = bytes;
 }
 
-/// From now on the flushes of these files and directories find no room, whatever the size.
+/// Makes flushes of these files and directories fail for lack of space, whatever the disk's size.
 pub(crate) fn refuse(which: impl FnMut(&Path) -> bool + Send + 'static) {
     lock(&DISK).as_mut().expect("a directory is watched").refuses = Box::new(which);
 }
 
-/// How often it had no room.
+/// The number of flushes that failed for lack of space.
 pub(crate) fn refused() -> u64 {
     lock(&DISK).as_ref().map_or(0, |disk| disk.refused)
 }
@@ -124,7 +124,7 @@ fn id(metadata: &Metadata) -> FileId {
     (metadata.ino(), metadata.created().ok())
 }
 
-/// The names in a directory as they are now. What vanishes while they are read was never there.
+/// A directory's current entries. Those that vanish during the listing are skipped.
 fn names(directory: &Path) -> io::Result<Names> {
     let entries = fs::read_dir(directory)?.filter_map(Result::ok);
     let named = entries.filter_map(|entry| {
@@ -167,7 +167,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes to `left` what is left of a directory.
+    /// Writes a crash image of a directory to `left`.
     fn fail(&mut self, directory: &Path, left: &Path) -> io::Result<()> {
         let now = names(directory)?;
         let durable = self.directories.get(&id(&fs::metadata(directory)?)).cloned().unwrap_or_default();
@@ -219,7 +219,7 @@ fn flush(fd: c_int) -> c_int {
         && let Err(error) = disk.flushing(&path)
     {
         if error.kind() == io::ErrorKind::StorageFull {
-            // SAFETY: the C library has this number for each thread, as long as the thread lives.
+            // SAFETY: the C library's `errno` is thread-local, and valid as long as the thread lives.
             #[expect(unsafe_code, reason = "the caller of the system's flush looks there")]
             unsafe {
                 *libc::__errno_location() = libc::ENOSPC;
@@ -233,14 +233,14 @@ fn flush(fd: c_int) -> c_int {
     0
 }
 
-/// In the place of the system's.
+/// Replaces the C library's `fsync`.
 #[expect(unsafe_code, reason = "the linker prefers it to libc's")]
 #[unsafe(no_mangle)]
 extern "C" fn fsync(fd: c_int) -> c_int {
     flush(fd)
 }
 
-/// In the place of the system's.
+/// Replaces the C library's `fdatasync`.
 #[expect(unsafe_code, reason = "the linker prefers it to libc's")]
 #[unsafe(no_mangle)]
 extern "C" fn fdatasync(fd: c_int) -> c_int {

@@ -1,7 +1,7 @@
-//! The power fails while a graph store flushes its files. Whatever reached the disk, the store opens again, and holds every
-//! group as it was behind one of the commits, all of them at the same one: whoever has a log applies the rest.
+//! Fails the power while a graph store flushes its files. Whatever reached the disk, the store must reopen with all groups at the same
+//! commit. The log then replays the rest.
 //!
-//! The same disk also shows what a store does where it has no room.
+//! The same disk also tests stores that run out of space.
 
 mod disk;
 
@@ -30,10 +30,10 @@ const GROUPS: u8 = 3;
 const COMMITS: u64 = 400;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
-/// A group that ends, and new values of rows; none removes a row.
+/// A group to remove, and new values of rows. `None` removes a row.
 type Commit = (Option<GroupId>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
-/// What commit number `number` does, always the same. It also says which one it is, as a state machine does.
+/// The deterministic contents of commit `number`. It also stores its own number, as a state machine does.
 fn commit(seed: u64, number: u64) -> Commit {
     let mut random = StdRng::seed_from_u64(seed ^ (number << 20));
     let mut changes = vec![(vec![0, 0, 0, 0, 0], Some(number.to_le_bytes().to_vec()))];
@@ -93,14 +93,13 @@ fn rows<S: GraphStore>(store: &S) -> Result<Rows, String> {
 /// What became of the stores that lost power.
 #[derive(Debug, Default)]
 struct Losses {
-    /// Those that were as they should be.
+    /// The number of correct ones.
     sound: AtomicU64,
     /// What was wrong with the others.
     faults: Mutex<Vec<String>>,
 }
 
-/// Whether a store that lost power is as it should be. `least` is a commit that was durable by then, and a log has those up
-/// to `acknowledged`.
+/// Checks a store that lost power. Commit `least` was durable by then, and the log has those up to `acknowledged`.
 fn check<S: GraphStore>(
     seed: u64,
     [least, acknowledged]: [u64; 2],
@@ -123,7 +122,7 @@ fn check<S: GraphStore>(
     if !as_expected && found != expected {
         return Err(format!("the store is not as it was behind commit {number}"));
     }
-    // Whoever has a log applies the rest again.
+    // Replay the rest, as from a log.
     for later in number + 1..=acknowledged.max(number + 1) {
         write(&store, seed, later);
         apply(&mut expected, seed, later);
@@ -132,7 +131,7 @@ fn check<S: GraphStore>(
     goes_on.then_some(()).ok_or_else(|| format!("the store does not go on behind commit {number}"))
 }
 
-/// Runs a store, and opens what is left of it after each loss of power. A fickle disk has no room for a moment now and then.
+/// Runs a store, and opens its crash image after each power loss. A fickle disk is briefly full now and then.
 fn lose_power<S: GraphStore>(
     seed: u64,
     one_in: u32,
@@ -142,7 +141,7 @@ fn lose_power<S: GraphStore>(
     let losses = Arc::new(Losses::default());
     let (told, known) = (Arc::clone(&losses), Arc::new([0; 2].map(AtomicU64::new)));
     let [durable, acknowledged] = &*Arc::clone(&known);
-    // Called by the system's flush, through which no panic may pass.
+    // This runs inside `fsync`, through which no panic may unwind.
     let look = move |left: &Path| match check(
         seed,
         known.each_ref().map(|commit| commit.load(SeqCst)),
@@ -185,7 +184,7 @@ fn open_fjall(directory: &Path) -> Result<FjallStore, StoreError> {
     FjallStore::open(directory, &StoreOptions::default())
 }
 
-/// How many of a few flushes kept others waiting: whoever reads and commits meanwhile must be done before the flush is.
+/// How many of a few flushes blocked others. Concurrent reads and commits must finish before the flush does.
 #[expect(
     clippy::disallowed_methods,
     reason = "somebody else has to use the store while a thread of its own flushes"
@@ -201,7 +200,7 @@ fn flushes_waited_for<S: GraphStore>(open: fn(&Path) -> Result<S, StoreError>, p
             let mut batch = Batch::new();
             batch.put(vec![0, 0, 0, 9, 1], vec![1]);
             let committed = store.commit(batch);
-            // Whoever waits does not look any more.
+            // The receiver may have stopped waiting.
             _ = done.send(committed.is_ok() && store.get(&[0, 0, 0, 9, 1]).is_ok() && rows(&store).is_ok());
         });
         if is_done.recv_timeout(patience) != Ok(true) {
@@ -250,7 +249,7 @@ fn bytes_written<S: GraphStore>(open: fn(&Path) -> Result<S, StoreError>) -> f64
     )
 }
 
-/// Waits for what the threads of a store do.
+/// Waits for a store's background threads.
 #[expect(clippy::disallowed_methods, reason = "they live in real time")]
 #[track_caller]
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -287,7 +286,7 @@ fn what_finds_no_room_takes_none() {
                 eventually("a merge finds no room", || disk::refused() > 0);
             }
         }
-        // Neither does a flush that is tried again and again take more and more.
+        // A flush that is retried repeatedly must not use ever more space either.
         add(&store, 15);
         let before = disk::refused();
         eventually("a flush finds no room", || store.persist().is_err() && disk::refused() > before + 3);
@@ -303,7 +302,7 @@ fn what_finds_no_room_takes_none() {
     assert!(rows(&store) == Ok(expected), "rows are lost");
 }
 
-/// A row of its own in a group, with so many bytes of noise.
+/// A row of its own in a group, with this many bytes of noise.
 fn add_noise(store: &TablesStore, group: u8, number: u8, bytes: usize) {
     let mut row = vec![0; bytes];
     StdRng::seed_from_u64(number.into()).fill(&mut row[..]);
@@ -338,7 +337,7 @@ fn the_disk_is_full_when_only_a_merge_could_help_and_has_no_room() {
     disk::watch(directory.path(), 1, u32::MAX, |_| {}, work);
 }
 
-/// The next start takes the tables that were written in the place of damaged ones, as soon as they have their name.
+/// The next start adopts the tables that replace damaged ones as soon as they have their final name.
 fn nothing_is_written_to_tables_that_others_have_replaced() {
     let directory = tempfile::tempdir().expect("there is room");
     let root = directory.path().canonicalize().expect("it exists");
@@ -365,8 +364,7 @@ fn nothing_is_written_to_tables_that_others_have_replaced() {
     assert!(rows(&store).is_ok_and(|rows| rows.contains_key(&vec![0, 0, 0, 2, 1])), "a durable row is lost");
 }
 
-/// One test: only one disk is watched at a time. What is tried on a store with a journal of its own, which release 0.1 had, has
-/// to fail there.
+/// This is one test, because only one disk can be watched at a time. It must fail for a store with its own journal, as in release 0.1.
 #[test]
 fn a_store_bears_what_a_disk_does() {
     what_finds_no_room_takes_none();
@@ -392,7 +390,7 @@ fn opens_after_every_loss_of_power() {
     }
     println!("the store was sound after {sound} losses of power");
 
-    // The check finds what it is for: a store with a journal of its own, which is only flushed now and then.
+    // The check must catch a store whose own journal is flushed only now and then.
     let found = (1..=8).any(|seed| {
         let losses = lose_power(seed, 2, false, open_fjall);
         !losses.faults.into_inner().expect("nobody panics with it").is_empty()

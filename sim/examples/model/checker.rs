@@ -1,4 +1,4 @@
-//! The world as a model for `stateright`.
+//! The world as a `stateright` model.
 
 use std::sync::{
     Arc,
@@ -18,7 +18,7 @@ use super::{
 #[derive(Clone, Debug)]
 pub(crate) struct GroupModel {
     pub(crate) scope: Scope,
-    /// Set when time is up: no state has a successor any more, so that the checker ends.
+    /// Set at the time limit. States then have no successors, so the checker ends.
     pub(crate) stopped: Arc<AtomicBool>,
 }
 
@@ -67,7 +67,7 @@ fn safety() -> Vec<Property<GroupModel>> {
     ]
 }
 
-/// What must be met with in some state, so that the properties do not hold of nothing.
+/// Reachability properties, which show that the safety properties are not vacuous.
 fn situations(scope: Scope) -> Vec<Property<GroupModel>> {
     type P = Property<GroupModel>;
     let mut situations = vec![P::sometimes("a leader is elected", |_, w| {

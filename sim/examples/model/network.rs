@@ -1,10 +1,9 @@
-//! What was sent and not yet delivered.
+//! The network model: messages that were sent and not yet delivered.
 //!
-//! Between any two replicas there are two links, one for heartbeats and their answers (which a node sends for all
-//! its groups at once) and one for the rest. A link holds the messages sent last, up to a number. Any of them may be
-//! delivered at any time, in any order, or never: that is loss. What is sent into a full link drives
-//! the oldest message out, and one equal to a message in the link is that message: both are losses
-//! too. A duplicate is a delivery that leaves its message in the link.
+//! Each pair of replicas has two links: one for heartbeats and their replies (which a node coalesces across groups), and one for the rest.
+//! A link holds a bounded number of the latest messages. Any of them may be delivered at any time, in any order, or never, which models
+//! loss. Sending into a full link evicts the oldest message, and sending an equal message merges with it; both are losses too. A duplicate
+//! is a delivery that leaves its message in the link.
 
 use std::{
     hash::{Hash, Hasher},
@@ -51,7 +50,7 @@ impl<T> Hash for Shared<T> {
     }
 }
 
-/// The messages on their way: link by link, in the order in which they were sent.
+/// The messages in flight, by link and then in send order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Network(Vec<Shared<Wire>>);
 
@@ -79,23 +78,21 @@ impl Network {
         self.0.retain(|held| held != wire);
     }
 
-    /// Forgets the answers to `node` that it can never again take notice of: see [`is_dead`].
+    /// Drops the replies that can never affect `node` again: see [`is_dead`].
     pub(crate) fn forget_dead(&mut self, node: &Node) {
         let (id, role) = (node.replica.id(), node.replica.role());
         self.0.retain(|held| held.get().message.to != id || !is_dead(node, role, &held.get().message));
     }
 }
 
-/// From whom, to whom, and whether it is the link for heartbeats.
+/// The sender, the receiver, and whether it is the heartbeat link.
 fn link_of(wire: &Shared<Wire>) -> (ReplicaId, ReplicaId, bool) {
     let message = &wire.get().message;
     (message.from, message.to, matches!(message.body, Body::Heartbeat(_) | Body::HeartbeatReply(_)))
 }
 
-/// Whether delivering an answer to `node` could never have an effect, not even after crashes: the node's
-/// disk knows the term, and the node is not what awaits such answers in that term. It cannot become so
-/// again, since it stands for election in later terms only. States that differ in such messages only are
-/// the same.
+/// Whether a reply can never affect `node`, even after crashes: the term is durable, and the node is not in the role that awaits such
+/// replies. It cannot return to that role, since it only campaigns in later terms. Dropping such messages merges equivalent states.
 fn is_dead(node: &Node, now: RoleReport, message: &Message) -> bool {
     if node.disk.hard_state.term < message.term {
         return false;

@@ -1,8 +1,7 @@
-//! The smallest embedder of a replica: a disk, a log with payloads, the writes under way.
+//! A minimal embedder of a replica: a disk, a log with payloads, and pending writes.
 //!
-//! A write that is under way is either carried out and reported in one step, or decided by a crash,
-//! which leaves any number of the oldest ones done and the rest not: nobody can tell a write that was
-//! done and not reported from one that was not done, until a crash asks.
+//! A pending write either completes and is reported in one step, or is decided by a crash, which keeps any prefix of the pending writes.
+//! That is enough, because only a crash can distinguish an unreported write from one that was not done.
 
 use std::collections::VecDeque;
 
@@ -19,11 +18,11 @@ use kotoba_db_cluster::{
 pub(crate) const FIRST: u64 = 2;
 /// What [`FIRST`] follows.
 const GENESIS: Position = Position { index: Index(1), term: Term(1) };
-/// No completion of an earlier life is ever reported here, so lives need no numbers.
+/// The model has no completions from earlier incarnations, so one epoch is enough.
 const BOOT: BootEpoch = BootEpoch(1);
 /// One input is handled at a time, so its payload needs no name.
 const PAYLOAD: PayloadId = PayloadId(1);
-/// What a proposal claims to hold: so much that it travels alone, and what a follower lacks comes in parts.
+/// The claimed size of a proposal. It fills a message, so a follower catches up one entry at a time.
 const VALUE_BYTES: u64 = APPEND_BYTES_MAX + 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,7 +45,7 @@ pub(crate) struct Wire {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// A write that is under way.
+/// A pending write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pending {
     hard_state: Option<HardState>,
@@ -95,8 +94,7 @@ impl Node {
         Self::start(id, genesis, disk, GENESIS.index)
     }
 
-    /// Starts from what the disk holds, with a state machine that holds the effect of every entry up to
-    /// `applied`.
+    /// Starts from the disk's contents, with a state machine that has applied everything up to `applied`.
     fn start(id: ReplicaId, genesis: Configuration, disk: Disk, applied: Index) -> Self {
         let mut runs: Vec<(Position, u64)> = Vec::new();
         for (index, entry) in (FIRST..).zip(&disk.entries) {
@@ -169,7 +167,7 @@ impl Node {
             let pending = self.pending.pop_front().expect("only writes under way are completed");
             self.disk.write(pending);
         }
-        // The latest is reported first: what it settles is settled at once when the oldest is.
+        // Report the latest first, so that reporting the oldest releases all of them at once.
         (1..=count as u64).rev().flat_map(|sequence| self.report(sequence)).collect()
     }
 
@@ -222,7 +220,7 @@ impl Node {
         });
     }
 
-    /// Attaches the entries to a message that leaves.
+    /// Attaches the entries to an outgoing message.
     pub(crate) fn gather(&self, mut message: Message) -> Wire {
         let mut entries = Vec::new();
         if let Body::Append(append) = &mut message.body

@@ -1,5 +1,4 @@
-//! The properties, with the names the Raft paper gives them, checked at every step by somebody who sees
-//! every disk, every output and every message.
+//! The Raft paper's safety properties, checked at every step by an observer of all disks, outputs and messages.
 //!
 //! The observer is part of a state, so it remembers no more than the properties need: who led which term,
 //! and what is committed.
@@ -22,11 +21,11 @@ pub(crate) enum Violation {
     LogMatching,
     /// A leader lacks an entry that was committed in an earlier term (paper, 5.4).
     LeaderCompleteness,
-    /// Two replicas take different entries of one index for committed (paper, 5.4.3).
+    /// Two replicas commit different entries at one index (paper, 5.4.3).
     StateMachineSafety,
-    /// An entry is taken for committed that no majority holds durably, or a disk loses one.
+    /// A committed entry is not durable on a majority, or a disk loses one.
     CommittedIsDurable,
-    /// A message leaves before the write it promises is reported durable.
+    /// A message is sent before the write that it depends on is reported durable.
     DurableBeforeSent,
     /// A durable term falls, a durable vote changes within its term, or a commit index falls.
     Monotone,
@@ -45,9 +44,9 @@ pub(crate) struct Observer {
     pub(crate) violation: Option<Violation>,
     /// Entries were truncated somewhere.
     pub(crate) truncated: bool,
-    /// Who was told last to take over.
+    /// The latest target of a leadership transfer.
     called: Option<ReplicaId>,
-    /// One who was to take over was elected.
+    /// A transfer target was elected.
     pub(crate) handed_over: bool,
 }
 
@@ -62,7 +61,7 @@ impl Observer {
         }
     }
 
-    /// One node handled inputs: it was `before` and is `after`, the nodes as they are now are `all`.
+    /// Checks a node's step from `before` to `after`. `all` are the current nodes.
     pub(crate) fn stepped(&mut self, before: &Node, after: &Node, outputs: &[Output], all: &[&Node]) {
         for output in outputs {
             match output {
@@ -198,7 +197,7 @@ impl Observer {
         self.committed.iter().any(earlier)
     }
 
-    /// Whether a joint configuration is committed, and the one behind it.
+    /// Whether a joint configuration is committed, and its successor.
     pub(crate) fn has_left_joint(&self) -> bool {
         let members = self.committed.iter().filter_map(|(entry, _)| match &entry.payload {
             Payload::Members(configuration) => Some(configuration),
@@ -247,7 +246,7 @@ fn is_durable(node: &Node, message: &Message) -> bool {
             AppendOutcome::Accepted(index) => term == message.term && holds_durably(node, index),
             AppendOutcome::Rejected { .. } => term == message.term,
         },
-        // Only one whose vote for itself is durable leads.
+        // A leader's vote for itself must be durable.
         Body::Append(_) | Body::Heartbeat(_) | Body::TimeoutNow(_) => {
             (term, vote) == (message.term, Some(message.from))
         }

@@ -1,4 +1,4 @@
-//! Running the checker and telling what it found.
+//! Runs the model checker and reports its findings.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ pub(crate) struct Limits {
     pub(crate) depth: Option<usize>,
 }
 
-/// What exploring a scope came to.
+/// The result of exploring a scope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Explored {
     /// Every property holds, every situation was reached, and nothing was left out.
@@ -99,7 +99,7 @@ impl fmt::Display for Explored {
     }
 }
 
-/// What a suite came to.
+/// The result of a suite.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Total(Explored);
 
@@ -164,8 +164,7 @@ impl Reporter<GroupModel> for Progress {
     }
 }
 
-/// A failed assertion of the core is a violation like any other; its text is shown when the path to it is
-/// walked again, on the main thread.
+/// A failed assertion of the core is a violation. Its text is shown when the main thread replays the path to it.
 pub(crate) fn silence_checkers() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -176,7 +175,7 @@ pub(crate) fn silence_checkers() {
     }));
 }
 
-/// Seconds of processor time this process has used; zero where the system does not tell.
+/// This process's CPU seconds, or zero if the system does not report them.
 fn cpu_seconds() -> f64 {
     let ticks = std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| {
         let (_, fields) = stat.rsplit_once(')')?;

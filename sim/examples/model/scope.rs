@@ -1,4 +1,4 @@
-//! How much is explored.
+//! The bounds of the explored state space.
 
 use std::fmt;
 
@@ -134,7 +134,7 @@ impl Suite {
 }
 
 impl Scope {
-    /// Two terms in a group of three with ill luck of no kind but lost and delayed messages.
+    /// Two terms in a group of three, with no faults but lost and delayed messages.
     const SMALLEST: Self = Self {
         start: Start::Genesis,
         voters: 3,
@@ -159,8 +159,7 @@ impl Scope {
         self.proposals > 0 || self.start == Start::Figure8
     }
 
-    /// Whether logs can differ. Two voters need each other for all they do, and so do those that take their
-    /// place.
+    /// Whether logs can diverge. With two voters every step needs both, and the same holds for their replacements.
     pub(crate) fn may_truncate(&self) -> bool {
         self.terms > 1 && !(self.joint && self.voters == 2)
     }

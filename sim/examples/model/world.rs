@@ -1,4 +1,4 @@
-//! A group of replicas, the messages between them, and every step there is.
+//! The model's state, a group of replicas and their messages, and its transitions.
 
 use std::{fmt, panic::AssertUnwindSafe};
 
@@ -32,7 +32,7 @@ pub(crate) struct Action {
     disk: DiskSpeed,
 }
 
-/// When the writes that a step asks for are done. Behind a write that is under way, every write waits.
+/// When a step's writes complete. A write always waits for earlier pending ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskSpeed {
     /// At once.
@@ -48,13 +48,13 @@ pub(crate) enum Event {
     TimeOut(ReplicaId),
     /// A leader's heartbeat is due.
     Heartbeat(ReplicaId),
-    /// A leader has not heard of a majority for too long, or its disk has not answered.
+    /// A leader has not heard from a majority for too long, or its disk has stalled.
     LoseMajority(ReplicaId),
     /// A client proposes to a leader.
     Propose(ReplicaId),
     /// A client wants a leader to change the members.
     Reconfigure(ReplicaId, ConfigurationChange),
-    /// An operator wants a leader to hand over to another voter.
+    /// An operator transfers leadership to another voter.
     Transfer(ReplicaId, ReplicaId),
     /// A message arrives.
     Deliver(Shared<Wire>, Delivery),
@@ -68,11 +68,11 @@ pub(crate) enum Event {
 /// How a message arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
-    /// Once, to one who has heard of its leader just now, if it has one.
+    /// Once, to a replica that has just heard from its leader, if it has one.
     Plain,
-    /// Once, to one who has not heard of its leader for long.
+    /// Once, to a replica that has not heard from its leader for long.
     Doubting,
-    /// Not for the last time.
+    /// The message stays in the link, to be delivered again.
     Repeated,
 }
 
@@ -108,7 +108,7 @@ impl fmt::Display for Event {
 }
 
 impl Event {
-    /// Whether the replica it happens to may ask for writes then.
+    /// Whether the event may make its replica request writes.
     fn may_write(&self) -> bool {
         match self {
             Self::TimeOut(_) | Self::Propose(_) | Self::Reconfigure(..) | Self::Deliver(..) => true,
@@ -127,7 +127,7 @@ impl World {
         let ids = |from: u8, count: u8| (from..from + count).map(|id| ReplicaId(u64::from(id)));
         let voters = ids(1, scope.voters);
         let learners: Vec<_> = ids(1 + scope.voters, scope.learners).collect();
-        // Payloads are left in what it gets: the core does not look at them, and logs can be compared.
+        // The witness receives payloads too. The core ignores them, and logs stay comparable.
         let witnesses = scope.witness.then_some(ReplicaId(u64::from(scope.voters))).into_iter().collect();
         let genesis = Configuration {
             witnesses,
@@ -145,8 +145,7 @@ impl World {
         }
     }
 
-    /// The state that a scope begins with. One other than that of a new group is reached by steps of this
-    /// model, so it is reachable.
+    /// A scope's initial state. It is built by steps of this model from a new group, so it is reachable.
     pub(crate) fn start(scope: Scope) -> Self {
         match scope.start {
             Start::Genesis => Self::new(scope),
@@ -243,8 +242,7 @@ impl World {
         let (id, role) = (node.replica.id(), node.replica.role());
         let configuration = node.replica.configuration();
         if role.role != RoleKind::Leader {
-            // One that is in the last term could only stand for election in one that is out of scope; one whose
-            // disk is slow does not stand at all.
+            // A replica in the last term could only campaign out of scope, and one with a slow disk does not campaign at all.
             let stands = node.replica.deadline().is_some() && role.term < self.left.last_term();
             if stands && node.pending.is_empty() && self.may_time_out(id) {
                 events.push(Event::TimeOut(id));
@@ -271,14 +269,13 @@ impl World {
         }
     }
 
-    /// Symmetry: the first voters are interchangeable, so it is enough to look at runs in which they
-    /// time out for the first time in the order of their ids. Every other run is one of these
-    /// with other names. That ends when a leader chooses its successor, which it may do by ids.
+    /// Symmetry reduction: the initial voters are interchangeable, so it is enough that they first time out in id order. Every other run is
+    /// a renaming of such a run. The symmetry ends when a leader picks a successor, possibly by id.
     fn may_time_out(&self, id: ReplicaId) -> bool {
         place(id) <= usize::from(self.woken) || place(id) >= usize::from(self.left.voters)
     }
 
-    /// Whether it makes a difference when the receiver last heard of its leader.
+    /// Whether it matters when the receiver last heard from its leader.
     fn may_doubt(&self, message: &Message) -> bool {
         let role = self.node(message.to).replica.role();
         matches!(message.body, Body::RequestVote(_))
@@ -286,8 +283,7 @@ impl World {
             && role.leader.is_some()
     }
 
-    /// The world after a step; none where the step changes nothing but that a message is gone, which is
-    /// the same as its loss.
+    /// The world after a step. `None` if the step only consumes a message, which equals its loss.
     pub(crate) fn after(&self, action: &Action) -> Option<Self> {
         let mut next = self.clone();
         let disk = action.disk;
@@ -350,7 +346,7 @@ impl World {
         self.step(wire.get().message.to, disk, |node| node.receive(now, wire.get()))
     }
 
-    /// Lets one node handle something, and looks at what came of it. Returns whether anything did.
+    /// Runs one step of a node, and checks the result. Returns whether anything changed.
     fn step(
         &mut self,
         id: ReplicaId,
@@ -368,7 +364,7 @@ impl World {
             }
             self.left.slow_writes -= 1;
         }
-        // What a write brings about may ask for another.
+        // Completing a write may request another.
         while !waits && disk == DiskSpeed::Fast && !node.pending.is_empty() {
             sent |= self.part(&mut node, |node| node.complete(1));
         }
@@ -455,9 +451,9 @@ fn place(id: ReplicaId) -> usize {
     usize::try_from(id.0 - 1).expect("few replicas")
 }
 
-/// Time-out, pre-vote and its outcome in one. A pre-vote changes nothing at those who are asked, so its
-/// messages are left out and any pre-vote may succeed: that is more than can happen. Nothing happens
-/// to one who waits for the outcome that does not end its pre-vote, so it may as well begin when it ends.
+/// A timeout, its pre-vote and the outcome as one step. A pre-vote does not change its receivers, so its messages are omitted and any
+/// pre-vote may succeed, which over-approximates. Anything that happens to a pre-candidate ends its pre-vote, so the pre-vote can be
+/// atomic.
 fn time_out(node: &mut Node) -> Vec<Output> {
     let mut outputs = node.handle(Replica::LATE, Input::Tick, &[]);
     let id = node.replica.id();

@@ -1,6 +1,6 @@
-//! Runs one seed of the engine that runs the whole program, and prints what it came to as JSON.
+//! Runs one seed of the whole program, and prints its outcome as JSON.
 //!
-//! Built with `--cfg madsim` only, which `kotoba-sim run --engine madsim` sees to.
+//! It needs `--cfg madsim`, with which `kotoba-sim run --engine madsim` builds it.
 
 use std::process::ExitCode;
 
@@ -18,7 +18,7 @@ fn main() -> ExitCode {
     use std::io::Write as _;
 
     let what = "this program runs inside the madsim engine; next: kotoba-sim run --engine madsim";
-    // Nobody may listen.
+    // Standard error may be closed.
     let _ = writeln!(std::io::stderr(), "{what}");
     ExitCode::from(2)
 }

@@ -1,8 +1,7 @@
-//! Whoever asks a replica for something gets exactly one answer, also where it is a refusal: for a proposal, a change
-//! of members or a wish for another leader before the replica is given anything else, for a read at the latest when the
-//! leadership ends that it was asked under.
+//! Checks that a replica answers every request exactly once, possibly with a refusal. A proposal, configuration change or transfer request
+//! is answered before the replica's next input. A read is answered at the latest when the leadership under which it arrived ends.
 //!
-//! One who gets none waits until it gives up; one who gets two may take the second for that of something else.
+//! A caller without an answer waits until it times out. A caller with two may match the second to another request.
 
 use std::collections::BTreeMap;
 
@@ -11,50 +10,50 @@ use kotoba_db_cluster::raft::{GroupId, Instant, PayloadId, ReadId, Replica, Repl
 use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
 
-/// A read is answered within this time where everything works.
+/// Without faults, a read is answered within this time.
 pub const WAIT_TIMEOUT: TrueTime = 10_000_000_000;
 /// The released name of [`WAIT_TIMEOUT`].
 pub const PATIENCE: TrueTime = WAIT_TIMEOUT;
 
-/// What one replica owes.
+/// The requests that one replica has yet to answer.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
     proposal: Option<PayloadId>,
     reads: BTreeMap<ReadId, Asked>,
     transfers: Transfers,
-    /// When the replica last had a look at the time, and since when it does so regularly.
+    /// The time of the replica's last tick, and since when it has ticked regularly.
     ticks: (Instant, Instant),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     at: TrueTime,
-    /// The leader that was known then, and its term; nothing before the replica was looked at.
+    /// The leader and term when the read arrived. `None` until the replica is next checked.
     under: Option<Leadership>,
 }
 
 type Leadership = (ReplicaId, Term);
 
-/// Wishes for another leader since the replica was looked at last.
+/// Leadership transfer requests since the replica was last checked.
 #[derive(Clone, Copy, Debug, Default)]
 struct Transfers {
     asked: u32,
     refused: u32,
     ended: u32,
-    /// Since when leadership is being handed over, by the replica's clock.
+    /// When the current transfer began, by the replica's clock.
     open: Option<Instant>,
 }
 
 impl Answers {
-    /// Entries are proposed, or other members.
+    /// Records a proposal of entries or of a configuration change.
     pub fn propose(&mut self, payload: PayloadId) {
         self.proposal = Some(payload);
     }
 
-    /// They were appended or refused.
+    /// Records that the proposal was appended or refused.
     ///
     /// # Errors
-    /// Where nobody waits for that any more.
+    /// If no such proposal is pending.
     pub fn proposed(&mut self, group: GroupId, payload: PayloadId) -> Verdict {
         match self.proposal.take() {
             Some(asked) if asked == payload => Ok(()),
@@ -65,15 +64,15 @@ impl Answers {
         }
     }
 
-    /// A read is asked for.
+    /// Records a read request.
     pub fn read(&mut self, read: ReadId, at: TrueTime) {
         self.reads.insert(read, Asked { at, under: None });
     }
 
-    /// It was answered.
+    /// Records that a read was answered.
     ///
     /// # Errors
-    /// Where nobody waits for that any more.
+    /// If no such read is pending.
     pub fn has_read(&mut self, group: GroupId, read: ReadId) -> Verdict {
         match self.reads.remove(&read) {
             Some(_) => Ok(()),
@@ -81,25 +80,25 @@ impl Answers {
         }
     }
 
-    /// Another replica is to lead.
+    /// Records a leadership transfer request.
     pub fn transfer(&mut self) {
         self.transfers.asked += 1;
     }
 
-    /// That was refused.
+    /// Records that a transfer was refused.
     pub fn transfer_refused(&mut self) {
         self.transfers.refused += 1;
     }
 
-    /// Handing over came to an end.
+    /// Records that a transfer ended.
     pub fn transfer_ended(&mut self) {
         self.transfers.ended += 1;
     }
 
-    /// The replica, whose clock shows `now`, has handled something.
+    /// Checks the replica after it handled an input at `now`, by its own clock.
     ///
     /// # Errors
-    /// Where it owes an answer.
+    /// If an answer is missing.
     pub fn look(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
         if let Some(payload) = self.proposal.take() {
             return violation(group, &format!("{} neither appends nor refuses {payload}", replica.id()));
@@ -125,19 +124,19 @@ impl Answers {
         Ok(())
     }
 
-    /// The replica, whose clock shows `now`, has looked at that.
+    /// Checks the replica after a tick at `now`, by its own clock.
     ///
     /// # Errors
-    /// Where it still waits for a successor that should have taken over long ago.
+    /// If a leadership transfer is still open long after its timeout.
     pub fn ticked(&mut self, group: GroupId, replica: &Replica, now: Instant) -> Verdict {
         let timing = replica.timing();
         let (last, mut regularly_since) = self.ticks;
-        // A process that stood still has to catch up first.
+        // A process that was paused has to catch up first.
         if now.since(last) > 2 * timing.heartbeat {
             regularly_since = now;
         }
         self.ticks = (now, regularly_since);
-        // It is looked at with every heartbeat, and a read that comes ahead of one that is late puts it off once more.
+        // The timeout is checked on each heartbeat, and a read that precedes a late heartbeat postpones it once more.
         let late = 3 * timing.heartbeat;
         let longest = timing.election + late;
         match self.transfers.open {
@@ -148,10 +147,10 @@ impl Answers {
         }
     }
 
-    /// Everything has worked for a while.
+    /// Checks the replica after a period without faults.
     ///
     /// # Errors
-    /// Where a read was asked for before `at` and is not answered.
+    /// If a read from before `at` is still unanswered.
     pub fn settled(&self, group: GroupId, replica: ReplicaId, at: TrueTime) -> Verdict {
         match self.reads.iter().find(|(_, asked)| asked.at < at) {
             None => Ok(()),
@@ -166,7 +165,7 @@ impl Transfers {
         let is_open = replica.handing_over_to().is_some();
         let was_open = u32::from(before.open.is_some());
         self.open = is_open.then(|| before.open.filter(|_| before.ended == 0).unwrap_or(now));
-        // A leader without room, or that was removed, begins by itself.
+        // A leader whose disk is full, or that was removed, starts a transfer by itself.
         let (begun, over) = (before.ended + u32::from(is_open), was_open);
         let owed = before.asked.saturating_sub(before.refused);
         let what = if before.refused > before.asked {

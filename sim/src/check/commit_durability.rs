@@ -1,15 +1,15 @@
-//! What a leader takes for committed is on the disks of a quorum of the configuration in force, and where witnesses
-//! vote, in full on as many as the configuration asks for.
+//! Checks that an entry that a leader commits is durable on a quorum of the current configuration. With witnesses, it must also be on as
+//! many full replicas as the configuration requires.
 
 use kotoba_db_cluster::raft::{Configuration, GroupId, Position, ReplicaId};
 
 use super::{Check, Verdict, Violation};
 
-/// A leader commits up to `position`; `holds` says whose disk has that entry, or a state with its
-/// effect. By [log matching](super::log_matching) it then has all before it.
+/// Checks a leader's commit up to `position`. `holds` tells whose disk has that entry, or a state that includes it. By [log
+/// matching](super::log_matching), such a disk has all earlier entries too.
 ///
 /// # Errors
-/// Where those are no quorum.
+/// If those replicas are not a quorum.
 pub fn committed(
     group: GroupId,
     leader: ReplicaId,

@@ -1,11 +1,10 @@
-//! When everything is healed, all members of a group come to hold the same.
+//! Checks that all members of a group converge once all faults are healed.
 
 use std::fmt;
 
 use super::{Check, Verdict, Violation};
 
-/// Compares what the members of a group hold, each by its name: how far they have applied the log, or the
-/// digest of their state at one place of it.
+/// Compares a value across a group's named members: their applied index, or their state's digest at one index.
 ///
 /// # Errors
 /// The first member that differs from the one before it.

@@ -5,10 +5,10 @@ use kotoba_db_cluster::raft::{GroupId, Index, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
 
-/// A leader of `term` has moved its commit to `index`, where its log holds an entry of `held`.
+/// Checks a leader of `term` that advanced its commit index to `index`, whose entry has the term `held`.
 ///
 /// # Errors
-/// Where that entry is of another term.
+/// If that entry is of another term.
 pub fn committed(group: GroupId, leader: ReplicaId, term: Term, index: Index, held: Option<Term>) -> Verdict {
     if held == Some(term) {
         return Ok(());

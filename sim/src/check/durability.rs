@@ -51,7 +51,7 @@ pub(crate) fn supposing(fault: &str) -> impl FnOnce(Violation) -> Violation {
     move |violation| Violation::new(violation.check, format!("supposing {fault}: {}", violation.message))
 }
 
-/// The term, vote and durable index of a replica are on its disk.
+/// Checks that a replica's term, vote and durable index are on its disk.
 pub(crate) fn believed(
     group: GroupId,
     replica: &Replica,

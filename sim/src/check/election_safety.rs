@@ -5,17 +5,17 @@ use kotoba_db_cluster::raft::{GroupId, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
 
-/// Who led in which term.
+/// The leader of each term.
 #[derive(Clone, Debug, Default)]
 pub struct ElectionSafety {
     leaders: HashMap<(GroupId, Term), ReplicaId>,
 }
 
 impl ElectionSafety {
-    /// A replica acts as leader of a term.
+    /// Records that a replica leads a term.
     ///
     /// # Errors
-    /// Where another one did.
+    /// If another replica led that term.
     pub fn leads(&mut self, group: GroupId, term: Term, replica: ReplicaId) -> Verdict {
         let known = *self.leaders.entry((group, term)).or_insert(replica);
         if known == replica {
@@ -25,10 +25,10 @@ impl ElectionSafety {
         Err(Violation::new(Check::ElectionSafety, message))
     }
 
-    /// A replica follows a leader in a term.
+    /// Checks a replica that follows `leader` in a term.
     ///
     /// # Errors
-    /// Where that one does not lead it.
+    /// If `leader` does not lead that term.
     pub fn follows(&self, group: GroupId, term: Term, replica: ReplicaId, leader: ReplicaId) -> Verdict {
         let known = self.leaders.get(&(group, term));
         if known == Some(&leader) {

@@ -1,5 +1,5 @@
-//! A request takes effect once, however often it stands in the log, and every answer to it is the
-//! first one (Raft thesis, section 6.3).
+//! Checks that a request takes effect once, however often it appears in the log, and always gets its first answer (Raft thesis, section
+//! 6.3).
 
 use std::fmt::Debug;
 
@@ -9,11 +9,11 @@ use kotoba_db_cluster::raft::{GroupId, Index};
 use super::{Check, Verdict, Violation};
 use crate::machine::Request;
 
-/// What each request answered when it first stood in a committed log.
+/// The answer of each request at its first commit.
 #[derive(Clone, Debug)]
 pub struct ExactlyOnce<A> {
     first: HashMap<(GroupId, u32, u64), (Index, Option<A>)>,
-    /// What each client has said it is done with, in the committed log.
+    /// The serial below which each client has acknowledged its answers, in the committed log.
     done_below: HashMap<(GroupId, u32), u64>,
 }
 
@@ -24,11 +24,10 @@ impl<A> Default for ExactlyOnce<A> {
 }
 
 impl<A: Clone + Debug + PartialEq> ExactlyOnce<A> {
-    /// A committed entry asks for a request; the machine answers so. `None`: it was refused, because
-    /// its client was done with it.
+    /// Records the machine's answer to a committed request. `None` means that it was refused because its client had acknowledged it.
     ///
     /// # Errors
-    /// Where it was answered otherwise before, or refused although its client is not done with it.
+    /// If the answer differs from an earlier one, or the request was refused without having been acknowledged.
     pub fn executed(
         &mut self,
         group: GroupId,
@@ -45,7 +44,7 @@ impl<A: Clone + Debug + PartialEq> ExactlyOnce<A> {
         }
         let (first, known) =
             self.first.entry((group, client, serial)).or_insert_with(|| (index, answer.cloned()));
-        // A repeat may be refused, once its client was told of the first.
+        // A duplicate may be refused once its client has the first answer.
         if answer.is_none() || known.as_ref() == answer {
             return Ok(());
         }
@@ -55,24 +54,24 @@ impl<A: Clone + Debug + PartialEq> ExactlyOnce<A> {
         Err(Violation::new(Check::ExactlyOnce, message))
     }
 
-    /// A client says what it is done with. Returns all that it is done with.
+    /// Records a client's acknowledgement. Returns its highest one so far.
     fn done(&mut self, group: GroupId, client: u32, below: u64) -> u64 {
         let done_below = self.done_below.entry((group, client)).or_default();
         *done_below = below.max(*done_below);
         *done_below
     }
 
-    /// Where a request took effect.
+    /// The index at which a request took effect, and its answer.
     #[must_use]
     pub fn effect(&self, group: GroupId, (client, serial): (u32, u64)) -> Option<(Index, Option<&A>)> {
         self.first.get(&(group, client, serial)).map(|(index, answer)| (*index, answer.as_ref()))
     }
 
-    /// A committed entry asks for another operation under the id of a request that took effect;
-    /// `refused` says whether the machine refuses that.
+    /// Checks a committed entry that reuses the id of an applied request for another operation. `refused` tells whether the machine refused
+    /// it.
     ///
     /// # Errors
-    /// Where it does not.
+    /// If the machine did not refuse it.
     pub fn reused(
         &mut self,
         group: GroupId,
@@ -91,10 +90,10 @@ impl<A: Clone + Debug + PartialEq> ExactlyOnce<A> {
         Err(Violation::new(Check::ExactlyOnce, message))
     }
 
-    /// A client is told an answer.
+    /// Checks an answer that a client received.
     ///
     /// # Errors
-    /// Where the request is in no committed log, or answered otherwise there.
+    /// If the request is not committed, or the committed log gives another answer.
     pub fn answered(&self, group: GroupId, request: (u32, u64), answer: &A) -> Result<Index, Violation> {
         match self.effect(group, request) {
             Some((index, Some(known))) if known == answer => Ok(index),

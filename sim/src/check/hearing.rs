@@ -1,4 +1,4 @@
-//! A replica is given a message: what it must, and must not, have done when it has handled it.
+//! Checks a replica's reaction to one message.
 //!
 //! Joins the checks that compare a replica before and after: [`later_terms`](super::later_terms),
 //! [`stickiness`], [`transfer`] and [`pre_vote`].
@@ -15,28 +15,28 @@ use super::{
     stickiness, transfer,
 };
 
-/// Who said something to whom while a message was handled.
+/// The senders and receivers of the messages sent while one message was handled.
 #[derive(Clone, Debug, Default)]
 pub struct Said(Vec<(GroupId, ReplicaId, ReplicaId)>);
 
 impl Said {
-    /// A message leaves.
+    /// Records a sent message.
     pub fn note(&mut self, group: GroupId, message: &Message) {
         self.0.push((group, message.from, message.to));
     }
 
-    /// Another message is about to be handled.
+    /// Clears the record before the next message is handled.
     pub fn forget(&mut self) {
         self.0.clear();
     }
 }
 
-/// What is to be compared when the message has been handled.
+/// The state before a message is handled, for comparison afterwards.
 #[derive(Clone, Copy, Debug)]
 pub struct Hearing {
     told: Option<Told>,
     owed: Option<Owed>,
-    /// The term it leads, where the message must not end that.
+    /// The term that the replica leads, if the message must not depose it.
     led: Option<Term>,
     wish: Option<TimeoutNow>,
     answers_pre_vote: bool,
@@ -44,8 +44,8 @@ pub struct Hearing {
 }
 
 impl Hearing {
-    /// A node is about to have its replica of a group handle `message`; nothing where it has none. `pre_vote` is what that
-    /// has heard so far of its own pre-vote; only answers to one need it.
+    /// Captures the state before a node's replica of `group` handles `message`. Returns `None` if the node has no such replica. `pre_vote`
+    /// is the tally of the replica's own pre-vote, which only pre-vote replies need.
     pub fn begin(
         node: &Node,
         group: GroupId,
@@ -53,7 +53,7 @@ impl Hearing {
         pre_vote: Option<&mut PreVote>,
     ) -> Option<Self> {
         let replica = node.replica(group)?;
-        // Nobody answers one whose place is not known yet.
+        // A sender without a known route gets no reply.
         let is_known = |_: &Owed| node.peer_of(group, message.from).is_some();
         let wish = match &message.body {
             Body::TimeoutNow(wish) if replica.role().term <= message.term => Some(*wish),
@@ -69,16 +69,16 @@ impl Hearing {
         })
     }
 
-    /// The replica has to stand for election after this message.
+    /// Sets whether the replica must campaign after this message.
     #[must_use]
     pub fn needing(self, is_needed: bool) -> Self {
         Self { is_needed, ..self }
     }
 
-    /// It has handled the message.
+    /// Checks the replica after it handled the message.
     ///
     /// # Errors
-    /// What it did wrong.
+    /// The first violation.
     pub fn end(self, group: GroupId, replica: &Replica, pre_vote: Option<&PreVote>, said: &Said) -> Verdict {
         self.told.map_or(Ok(()), |told| told.check(group, replica))?;
         let has_told = |other| said.0.contains(&(group, replica.id(), other));

@@ -1,4 +1,4 @@
-//! A group hibernates only when everybody has everything, and nobody relies for long on a leader that is gone.
+//! Checks that a group hibernates only when its followers are caught up, and that they soon notice a dead leader.
 
 use std::time::Duration;
 
@@ -10,11 +10,10 @@ use kotoba_db_cluster::{
 use super::{Check, Verdict, Violation};
 use crate::history::{TrueTime, nanos};
 
-/// `leader` tells one of its followers that it will be silent; `is_gone` says whether it may take that one for dead.
+/// Checks a `leader` that announces hibernation to a follower. `is_gone` tells whether it may consider that follower dead.
 ///
 /// # Errors
-/// Where the follower lacks entries, and waits for them: a voter that is gone asks for votes when it is back, and so
-/// wakes the group; nobody else does.
+/// If the follower still waits for entries. Only a dead voter is exempt, since it wakes the group by campaigning when it returns.
 pub fn begun(group: GroupId, leader: &Replica, message: &Message, is_gone: impl FnOnce() -> bool) -> Verdict {
     let (members, to, last) = (leader.configuration(), message.to, leader.last().index);
     let held = super::lost_acknowledgements::counted(leader, to);
@@ -26,19 +25,19 @@ pub fn begun(group: GroupId, leader: &Replica, message: &Message, is_gone: impl 
     Err(Violation::new(Check::Hibernation, message))
 }
 
-/// Whether a replica relies on a silent leader, and on no promise to it.
+/// Whether a replica is a hibernating follower without leases.
 #[must_use]
 pub fn relies(replica: &Replica) -> bool {
     replica.is_at_rest() && replica.role().role == RoleKind::Follower && replica.timing().lease.is_none()
 }
 
-/// `replica` relies on a leader that leads no more, for so long.
+/// Checks a `replica` that has hibernated for `length` under a leader that no longer leads.
 ///
 /// # Errors
-/// Where it should have noticed.
+/// If it should have noticed by now.
 pub fn orphaned(group: GroupId, replica: &Replica, length: TrueTime) -> Verdict {
     let timing = replica.timing();
-    // Missed within a time-out; then one voter stands after the other, those of a low priority last. Clocks may be slow.
+    // Detection takes one timeout. Then voters campaign in turn, those with a low priority last. Clocks may be slow.
     let longest = 4 * timing.election + 4 * timing.heartbeat + timing.election_delay.min(timing.election);
     if length <= nanos(longest) * 5 / 4 {
         return Ok(());
@@ -48,17 +47,18 @@ pub fn orphaned(group: GroupId, replica: &Replica, length: TrueTime) -> Verdict 
     Err(Violation::new(Check::Hibernation, message))
 }
 
-/// Whether a node's replica relies on a silent leader whose node is listed.
+/// Whether a node's replica hibernates under a leader whose node is in the routing table.
 pub(crate) fn is_watched(group: GroupId, node: &Node) -> bool {
     let leader =
         node.replica(group).filter(|replica| relies(replica)).and_then(|replica| replica.role().leader);
     leader.is_some_and(|leader| node.peer_of(group, leader).is_some())
 }
 
-/// That was so, and is not any more. Something else mostly wakes the group in time, so a copy of the node is left alone.
+/// Checks a replica whose leader's node has left the routing table. It ticks a copy of the node, since other traffic usually wakes the real
+/// one.
 ///
 /// # Errors
-/// Where it would wait out the silence.
+/// If the replica would sleep until the hibernation ends.
 pub(crate) fn unwatched(group: GroupId, mut copy: Node, now: Now) -> Verdict {
     copy.handle(now, NodeInput::Tick);
     let Some(replica) = copy.replica(group).filter(|replica| relies(replica)) else { return Ok(()) };

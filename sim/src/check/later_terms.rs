@@ -1,9 +1,8 @@
-//! Whoever hears of a later term adopts it (Raft paper, section 5.1). A request for a vote is the
-//! exception: a pre-vote is for a term that nobody is in, and one who has a leader does not listen
-//! (thesis, sections 9.6 and 4.2.3), unless that leader wishes it (3.10).
+//! Checks that a replica adopts any later term that it sees (Raft paper, section 5.1). Vote requests are the exception: a pre-vote names a
+//! term that has not begun, and a replica with a live leader ignores them (thesis, sections 9.6 and 4.2.3), except in a leadership transfer
+//! (3.10).
 //!
-//! And whoever knows better says so: a leader of an earlier term that is ignored without a word goes on sending to one
-//! who never takes anything.
+//! A replica must also reply to a stale leader. If it silently ignored the messages, that leader would keep sending them.
 
 use kotoba_db_cluster::raft::{
     Body, CampaignReason, GroupId, Message, Replica, ReplicaId, RoleKind, RoleReport, Term,
@@ -11,7 +10,7 @@ use kotoba_db_cluster::raft::{
 
 use super::{Check, Verdict, Violation};
 
-/// A leader of an earlier term speaks to one who would remember the later one: it is to be told.
+/// The reply that a replica with a durable later term owes to a stale leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Owed {
     term: Term,
@@ -30,10 +29,10 @@ impl Owed {
         (leads && knows_better && message.to == replica.id()).then_some(Self { term, leader: message.from })
     }
 
-    /// It has handled the message; `has_told` says whether it has sent something to a replica meanwhile.
+    /// Checks the replica after it handled the message. `has_told` tells whether it sent anything to a given replica meanwhile.
     ///
     /// # Errors
-    /// Where it has not, and is in no later term by now, which might not be durable yet.
+    /// If it did not reply. A replica that has since entered another term is exempt, since that term may not be durable yet.
     pub fn check(self, group: GroupId, replica: &Replica, has_told: impl Fn(ReplicaId) -> bool) -> Verdict {
         let Self { term, leader } = self;
         if replica.role().term != term || has_told(leader) {
@@ -45,7 +44,7 @@ impl Owed {
     }
 }
 
-/// What a message says about terms, kept until its receiver has handled it.
+/// A message's term, kept until its receiver has handled it.
 #[derive(Clone, Copy, Debug)]
 pub struct Told {
     to: ReplicaId,
@@ -53,7 +52,7 @@ pub struct Told {
 }
 
 impl Told {
-    /// What is to be learnt from a message, if anything is.
+    /// The term that a message obliges its receiver to adopt, if any.
     pub fn by(message: &Message) -> Option<Self> {
         let Message { to, term, .. } = *message;
         let teaches = match &message.body {
@@ -63,10 +62,10 @@ impl Told {
         teaches.then_some(Self { to, term })
     }
 
-    /// The receiver has handled the message.
+    /// Checks the receiver after it handled the message.
     ///
     /// # Errors
-    /// Where it is still in an earlier term. One that has stopped for good learns nothing.
+    /// If it is still in an earlier term. A faulted replica is exempt.
     pub fn check(self, group: GroupId, replica: &Replica) -> Verdict {
         let report = replica.role();
         if replica.id() != self.to || report.role == RoleKind::Faulted || report.term >= self.term {

@@ -8,11 +8,11 @@ use kotoba_db_cluster::{
 
 use super::{Check, Verdict, Violation};
 
-/// A replica was elected; `committed` is the last entry committed so far, by anyone. With
-/// [log matching](super::log_matching) it is enough that the new leader holds that one.
+/// Checks a newly elected leader. `committed` is the last entry that any replica has committed. By [log matching](super::log_matching) it
+/// is enough that the leader holds that one.
 ///
 /// # Errors
-/// Where it does not.
+/// If the leader lacks that entry.
 pub fn elected(
     group: GroupId,
     leader: ReplicaId,
@@ -20,13 +20,13 @@ pub fn elected(
     log: &LogIndex,
     committed: Position,
 ) -> Verdict {
-    // An entry committed in a later term than this leader's is no business of this leader.
+    // The property does not cover entries committed in this leader's term or later.
     if committed.term >= term {
         return Ok(());
     }
     match log.term_at(group, committed.index) {
         Some(held) if held == committed.term => Ok(()),
-        // Behind a snapshot's position: the state holds it, and the state is compared elsewhere.
+        // The entry is covered by a snapshot, and states are compared elsewhere.
         None if log.last(group).is_some_and(|last| last.index > committed.index) => Ok(()),
         held => {
             let message = format!(

@@ -1,17 +1,16 @@
-//! While a leader holds a lease, nobody leads a later term (Raft thesis, section 6.4.1): so no two leases
-//! are valid at once, and none while others commit what its reads would miss. What that rests on is looked at as
-//! well: a majority that is bound by promises, and keeps them. Where the log is the lease others may lead, and
-//! commit nothing.
+//! Checks that no later term has a leader while a leader holds a lease (Raft thesis, section 6.4.1). So no two leases overlap, and lease
+//! reads miss no commits. It also checks the lease's basis: a majority has promised not to vote, and keeps that promise. With log-based
+//! leases, a later leader may exist but must not commit.
 
 use kotoba_db_cluster::raft::{Configuration, GroupId, LeaseKind, Now, Replica, RoleKind};
 
 use super::{Check, Verdict, Violation};
 
-/// `leader` has handled something, while these others run, each with what its clock shows.
+/// Checks `leader` after an input, against the other running replicas. Each comes with its own clock reading.
 ///
 /// # Errors
-/// Where it holds a lease that no majority's promises stand behind: enough of the others could help to
-/// elect another leader now. And where another one leads too, and the earlier of both holds a lease.
+/// If it holds a lease while enough unbound voters could elect another leader, or if there are two leaders and the earlier one holds a
+/// lease.
 pub fn held<'a>(
     group: GroupId,
     (leader, now): (&Replica, Now),
@@ -39,10 +38,10 @@ pub fn held<'a>(
     })
 }
 
-/// A replica has handled something.
+/// Checks a replica after an input.
 ///
 /// # Errors
-/// Where it stands for election although it promised to help elect nobody.
+/// If it campaigns while it is bound by a lease promise.
 pub fn keeps_promise(group: GroupId, replica: &Replica, now: Now) -> Verdict {
     let stands = matches!(replica.role().role, RoleKind::PreCandidate | RoleKind::Candidate);
     if !stands || replica.bound_until(now).is_none() {
@@ -52,7 +51,7 @@ pub fn keeps_promise(group: GroupId, replica: &Replica, now: Now) -> Verdict {
     Err(Violation::new(Check::Lease, message))
 }
 
-/// Two replicas lead at the same moment.
+/// Checks two replicas that lead at the same time.
 fn beside(group: GroupId, one: (&Replica, Now), other: (&Replica, Now)) -> Verdict {
     let in_order = one.0.role().term <= other.0.role().term;
     let ((earlier, now), (later, _)) = if in_order { (one, other) } else { (other, one) };

@@ -1,20 +1,16 @@
-//! Whether a history has a sequential explanation: an order of its operations in which each takes
-//! effect at one moment between its call and its answer, and every answer is the one that the
-//! sequential specification gives (Herlihy and Wing, "Linearizability", 1990).
+//! A linearizability checker. It searches for an order of a history's operations in which each takes effect between its invocation and its
+//! response, and returns what the sequential specification does (Herlihy and Wing, "Linearizability", 1990).
 //!
-//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the
-//! memory of Lowe ("Testing for linearizability", 2017): it places one operation after the other,
-//! of those that were called before the first answer not yet accounted for, steps back where none
-//! fits, and never looks twice at the same set of placed operations with the same state. A history
-//! is split by group and key first, because linearizability is a local property.
+//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with Lowe's memoization ("Testing for
+//! linearizability", 2017). It linearizes one operation at a time, from those invoked before the first outstanding response, backtracks if
+//! none fits, and never revisits the same set of operations with the same state. Histories are first partitioned by group and key, because
+//! linearizability is a local property.
 //!
-//! It uses nothing but what clients saw. The places in the log that answers name decide in which
-//! order alternatives are tried, never which are: the order of the log itself is looked at before
-//! any search, and explains the history of a correct run; a wrong one is refused only when every
-//! order was tried.
+//! The verdict depends only on what clients saw. The log indexes in responses only order the search: log order is tried first, and
+//! linearizes the history of a correct run. A history is rejected only after every order was tried.
 //!
-//! The problem is NP-complete (Gibbons and Korach, 1997), so a search may take [too
-//! long](Judgement::Unknown); that is said, and never taken for an explanation.
+//! The problem is NP-complete (Gibbons and Korach, 1997), so a search may take [too long](Judgement::Unknown). That is reported, and never
+//! counts as linearizable.
 
 mod part;
 mod search;
@@ -34,24 +30,23 @@ use self::{
 };
 use crate::{history::History, machine::Machine};
 
-/// A sequential specification; its default is the first state. Every [`Machine`] is one.
+/// A sequential specification; its default is the initial state. Every [`Machine`] is one.
 pub trait Model: Clone + Default {
-    /// What is asked for.
+    /// The type of operations.
     type Operation: Debug;
-    /// What is answered.
+    /// The type of responses.
     type Answer: Debug + PartialEq;
 
-    /// Carries out an operation on its own.
+    /// Applies one operation.
     fn step(&mut self, operation: &Self::Operation) -> Self::Answer;
 
-    /// Whether the operation changes no state there is.
+    /// Whether the operation is read-only in every state.
     fn is_read(operation: &Self::Operation) -> bool;
 
     /// The part of the state the operation is about.
     fn key(operation: &Self::Operation) -> u64;
 
-    /// A number that differs where two states differ. Two states that share one could hide an
-    /// explanation: 64 well mixed bits make that less likely than a fault of the hardware.
+    /// A hash of the state. A collision could hide a linearization, but with 64 well-mixed bits that is less likely than a hardware fault.
     fn digest(&self) -> u64;
 }
 
@@ -76,20 +71,20 @@ impl<M: Machine> Model for M {
     }
 }
 
-/// What came of a check.
+/// The checker's verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// There is an explanation.
+    /// The history has a linearization.
     Linearizable,
-    /// There is none.
+    /// It has none.
     NotLinearizable(Box<Witness>),
-    /// The steps were used up before either was found.
+    /// The search ran out of steps.
     Unknown {
         /// The group of the part that took too long.
         group: GroupId,
         /// Its key.
         key: u64,
-        /// The steps that were not enough.
+        /// The step limit that was reached.
         steps: u64,
     },
 }
@@ -106,19 +101,18 @@ impl fmt::Display for Judgement {
     }
 }
 
-/// Steps of the models that a part of a history may take: a few hundred times what a part of a
-/// thousand operations needs. A step keeps some hundred bytes until the part is done.
+/// The step limit for one partition of a history: a few hundred times what a thousand operations need. Each step holds a few hundred bytes
+/// until the partition is done.
 pub const STEPS: u64 = 300_000;
 
-/// Looks for an explanation, with at most `steps` steps of the model for each key. A part without
-/// an explanation outweighs one that took too long.
+/// Searches for a linearization, with at most `steps` model steps for each key. A partition that is not linearizable takes precedence over
+/// one that ran out of steps.
 pub fn check<M: Model>(history: &History<M::Operation, M::Answer>, steps: u64) -> Judgement {
     check_guided::<M>(history, steps, &|_| None)
 }
 
-/// The same, faster where many operations were not answered: `effect` tells where the log holds
-/// the operation at a place in the history, if it does. It decides what is tried first and nothing
-/// else.
+/// Like [`check()`], but faster if many operations were not answered. `effect` maps a position in the history to the operation's log index,
+/// if it has one. It only affects the order of the search.
 pub fn check_guided<M: Model>(
     history: &History<M::Operation, M::Answer>,
     steps: u64,

@@ -1,5 +1,5 @@
-//! Hosts that hold a quorum of every group and are left in peace elect, commit and answer, whatever became
-//! of the others. What was asked before does not count: it may have taken effect long ago.
+//! Checks that a *core* of fault-free hosts with a quorum of every group elects, commits and answers, whatever the other hosts do. Earlier
+//! requests do not count, since they may have taken effect long ago.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::history::TrueTime;
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The released name of [`WAIT_TIMEOUT`].
 pub const PATIENCE: Duration = WAIT_TIMEOUT;
-/// So many writes, and so many reads, must each group answer.
+/// Each group must answer this many writes, and as many reads.
 const ANSWERS_MIN: u64 = 2;
 
-/// What clients were answered since a core was left alone.
+/// Counts the answers to requests made since the core became fault-free.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
     since: TrueTime,
@@ -30,18 +30,18 @@ struct Answered {
 }
 
 impl Liveness {
-    /// A core is left alone now.
+    /// Starts counting at `now`.
     #[must_use]
     pub fn since(now: TrueTime) -> Self {
         Self { since: now, answered: HashMap::default() }
     }
 
-    /// A write was answered that was asked for then.
+    /// Records the answer to a write that was invoked at `invoked`.
     pub fn wrote(&mut self, group: GroupId, invoked: TrueTime) {
         self.answered.entry(group).or_default().writes += u64::from(invoked >= self.since);
     }
 
-    /// A read was answered that was asked for then.
+    /// Records the answer to a read that was invoked at `invoked`.
     pub fn read(&mut self, group: GroupId, invoked: TrueTime) {
         self.answered.entry(group).or_default().reads += u64::from(invoked >= self.since);
     }
@@ -54,10 +54,10 @@ impl Liveness {
         })
     }
 
-    /// Time is up: `core` names who was left alone, `replicas` says how they are.
+    /// Checks at the deadline. `core` and `replicas` describe the hosts for the error message.
     ///
     /// # Errors
-    /// Where a group does not serve.
+    /// If a group does not serve.
     pub fn check(
         &self,
         groups: impl IntoIterator<Item = GroupId>,

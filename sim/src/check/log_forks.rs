@@ -22,7 +22,7 @@ use crate::choice::{Chooser, Seeded, Topic};
 
 /// Spares and the flush mark.
 const OTHER_FILES_MAX: usize = 9;
-/// Every host rewrites at least so many bytes with a new segment.
+/// Every host rewrites at least this many bytes with a new segment.
 const REWRITTEN_BYTES: u64 = SEGMENT_BYTES_MIN / 4;
 /// About the number of file operations that open a log.
 const OPENING_OPERATIONS: u64 = 16;

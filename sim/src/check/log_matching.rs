@@ -11,22 +11,22 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Check, Verdict, Violation};
 
-/// What stands at each position that was ever appended anywhere.
+/// The entry at each position that any log has ever held.
 #[derive(Clone, Debug, Default)]
 pub struct LogMatching {
     entries: HashMap<(GroupId, Index, Term), (Term, u64)>,
 }
 
 impl LogMatching {
-    /// Entries are appended behind one of term `before`: `whole`, or by a witness, which has no payloads.
+    /// Records entries appended after one of term `before`. `whole` is false for a witness, which stores no payloads.
     ///
     /// # Errors
-    /// Where one of them, or its predecessor, is not what another log has there.
+    /// If an entry or its predecessor differs from what another log has there.
     pub fn appended(&mut self, group: GroupId, mut before: Term, entries: &[Entry], whole: bool) -> Verdict {
         for entry in entries {
             let seen = (before, xxh3_64(&entry.payload).wrapping_add(entry.kind as u64));
             let place = (group, entry.index, entry.term);
-            // Its leader has written it already, or has it under way.
+            // Its leader has written it already, or is writing it.
             let known = match self.entries.get(&place) {
                 Some(&known) if !whole && entry.kind == EntryKind::Normal => (known.0, seen.1),
                 Some(&known) => known,
@@ -43,10 +43,10 @@ impl LogMatching {
     }
 }
 
-/// Entries were fetched for a message that names their terms.
+/// Checks the entries that were fetched for a message that names their terms.
 ///
 /// # Errors
-/// Where others stand there by now: their bytes would pass for those that are named.
+/// If other entries have replaced them, whose payloads would be sent under the wrong terms.
 pub fn gathered<'a>(
     group: GroupId,
     named: &TermRuns,

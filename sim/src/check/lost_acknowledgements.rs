@@ -1,5 +1,5 @@
-//! What a follower has acknowledged stays with it, unless its disk forgot it. Then its leader takes it back, and does not
-//! count it again because of something that was said before (Leader Completeness, Raft paper, section 5.4).
+//! Checks that a follower keeps what it acknowledged, unless its disk lost data. The leader then lowers its match index, and must not raise
+//! it again on a stale acknowledgement (Leader Completeness, Raft paper, section 5.4).
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use kotoba_db_cluster::raft::{
 use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
 
-/// Up to where a leader takes a follower's log for durable; nothing where it does not lead it.
+/// A leader's match index for a follower. `None` if it does not lead that follower.
 #[must_use]
 pub fn counted(leader: &Replica, follower: ReplicaId) -> Option<Index> {
     leader.followers().find(|(id, _)| *id == follower).map(|(_, index)| index)
 }
 
-/// A leader has just taken back what a follower acknowledged. A copy of it hears that acknowledgement once more.
+/// Redelivers the old acknowledgement to a copy of a leader that has just lowered a follower's match index.
 ///
 /// # Errors
-/// Where it counts.
+/// If the leader counts it again.
 pub(crate) fn repeated(
     group: GroupId,
     mut copy: Replica,
@@ -43,11 +43,11 @@ pub(crate) fn repeated(
 pub struct Losses(BTreeMap<(GroupId, ReplicaId, Term, ReplicaId), TrueTime>);
 
 impl Losses {
-    /// A leader has heard something at `now` that `follower` said at `sent`; up to then it had `counted` so much.
-    /// `forgot` says whether that one's disk ever lost anything.
+    /// Checks a leader that handled, at `now`, a reply that `follower` sent at `sent`. `counted` is the previous match index, and `forgot`
+    /// tells whether the follower's disk ever lost data.
     ///
     /// # Errors
-    /// Where it takes back what nobody has lost, or counts again what it took back.
+    /// If the match index fell without a loss, or rose again on a stale reply.
     pub fn heard(
         &mut self,
         group: GroupId,

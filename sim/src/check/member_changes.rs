@@ -1,18 +1,17 @@
-//! Members change one step at a time: a leader appends a change only when the one before is
-//! committed, and so is an entry of its own term (Raft thesis, section 4.1; Ongaro, raft-dev, 10 July
-//! 2015). Otherwise two leaders' majorities may miss each other, although those of neighbours meet. And
-//! nobody votes who has not learnt before (thesis, section 4.2.1). And no change leaves a group with voters of which too few
-//! are there.
+//! Checks that membership changes one step at a time. A leader appends a change only after the previous one and an entry of its own term
+//! are committed (Raft thesis, section 4.1; Ongaro, raft-dev, 10 July 2015). Otherwise two leaders' quorums may be disjoint, although those
+//! of consecutive configurations intersect. A new voter must also have been a learner (thesis, section 4.2.1), and no change may leave too
+//! few reachable voters.
 
 use kotoba_db_cluster::raft::{Configuration, GroupId, Index, ReplicaId, Term};
 
 use super::{Check, Verdict, Violation};
 
-/// A leader of `term` whose commit is at `commit`, an entry of `committed_term`, has appended a
-/// change behind the configuration at `before`.
+/// Checks a leader of `term` that appended a change after the configuration at `before`. Its commit index is `commit`, an entry of
+/// `committed_term`.
 ///
 /// # Errors
-/// Where it should have refused.
+/// If it should have refused.
 pub fn appended(
     group: GroupId,
     (leader, term): (ReplicaId, Term),
@@ -30,10 +29,10 @@ pub fn appended(
     Err(Violation::new(Check::MemberChanges, message))
 }
 
-/// A leader has appended a configuration with new voters; `holds` says who has the group's first entry.
+/// Checks a configuration with new voters that a leader appended. `holds` tells which replicas have the group's first entry.
 ///
 /// # Errors
-/// Where one of them has nothing yet.
+/// If a new voter has no data yet.
 pub fn promoted(
     group: GroupId,
     before: &Configuration,
@@ -47,10 +46,10 @@ pub fn promoted(
     })
 }
 
-/// A leader has appended a configuration with other voters; `is_heard` says who has spoken to it lately.
+/// Checks a change of voters that a leader appended. `is_heard` tells which replicas it has heard from recently.
 ///
 /// # Errors
-/// Where it cannot have heard from a majority of them, or of those before.
+/// If it cannot have heard from a majority of the new voters, or of the old ones.
 pub fn within_reach(
     group: GroupId,
     before: &Configuration,

@@ -1,14 +1,14 @@
-//! The members that count for a replica are those of the newest configuration in its log, whether it came
-//! as an entry, with a snapshot or from disk (Raft thesis, section 4.1).
+//! Checks that a replica uses the newest configuration in its log, whether that came from an entry, a snapshot or disk (Raft thesis,
+//! section 4.1).
 
 use kotoba_db_cluster::raft::{Configuration, GroupId, Index, ReplicaId};
 
 use super::{Check, Verdict, Violation};
 
-/// A replica takes `found` for the members at `index`, where `committed` are.
+/// Compares `found`, a replica's configuration at `index`, with the `committed` one.
 ///
 /// # Errors
-/// Where those are others.
+/// If they differ.
 pub fn known(
     group: GroupId,
     replica: ReplicaId,

@@ -1,11 +1,10 @@
-//! What only rises while a replica lives, and the order of its marks: the purged part of a log ends
-//! before what is applied, which ends before what is committed, which ends before the log.
+//! Checks that a running replica's term and indexes never decrease, and that purged ≤ applied ≤ committed ≤ last.
 
 use kotoba_db_cluster::raft::{GroupId, Index, Replica, ReplicaId, RoleKind, Term};
 
 use super::{Check, Verdict, Violation};
 
-/// A replica's marks when it was last looked at.
+/// A replica's term and indexes at its last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Marks {
     term: Term,
@@ -18,10 +17,10 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Looks at a replica again.
+    /// Checks the replica against its previous values.
     ///
     /// # Errors
-    /// Where a mark fell, or marks are out of order.
+    /// If a value decreased, or the indexes are out of order.
     pub fn look(&mut self, group: GroupId, replica: &Replica, applied: Index, start: Index) -> Verdict {
         let report = replica.role();
         let led = report.role == RoleKind::Leader;
@@ -48,7 +47,7 @@ impl Marks {
         fault.map_or(Ok(()), |fault| Err(violation(group, replica.id(), &fault)))
     }
 
-    /// Whether it has led without a break since it was last looked at, and committed something.
+    /// Whether it has led continuously since its last check, and advanced its commit index.
     pub fn has_committed_as_leader(&self, replica: &Replica) -> bool {
         let report = replica.role();
         self.led

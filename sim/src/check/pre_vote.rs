@@ -1,10 +1,9 @@
-//! One who asks whether an election would be won, and hears so from a majority, stands (Raft thesis,
-//! section 9.6). A yes from a voter that is terms behind counts: where it is needed for a majority
-//! there may be no other.
+//! Checks pre-vote (Raft thesis, section 9.6): a pre-candidate with a quorum becomes a candidate. A grant from a voter that is several
+//! terms behind counts, because the quorum may need it.
 //!
-//! A yes means that a vote would follow. One whose disk does not answer could not give it, and a candidate that it
-//! encourages again and again would disturb the one that can win. For the same reason nobody asks before
-//! its own disk has written what its log will be. And who hears that its leader's node is gone does not wait for a time-out.
+//! A grant promises that a vote would follow. A replica with a stalled disk could not vote, and a candidate that it keeps encouraging would
+//! disrupt the one that can win. For the same reason a replica does not campaign before its pending log writes are durable. A follower that
+//! learns that its leader's node is gone does not wait for a timeout.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,10 +11,10 @@ use kotoba_db_cluster::raft::{Body, GroupId, Instant, Message, Replica, ReplicaI
 
 use super::{Check, Verdict, Violation};
 
-/// `replica` sends a message, while its oldest write has been under way for so long, by its own clock.
+/// Checks a message that `replica` sends, given the age of its oldest pending write by its own clock.
 ///
 /// # Errors
-/// Where it encourages somebody, and its disk has not answered for well over the time that it may take.
+/// If it grants a pre-vote although its disk has stalled for well over the allowed time.
 pub fn encouraged(
     group: GroupId,
     replica: &Replica,
@@ -31,10 +30,10 @@ pub fn encouraged(
     Err(Violation::new(Check::PreVote, message))
 }
 
-/// `replica` sends a message, while its oldest write has been under way for so long, by its own clock.
+/// Checks a message that `replica` sends, given the age of its oldest pending write by its own clock.
 ///
 /// # Errors
-/// Where it asks for a vote.
+/// If it requests a pre-vote while a write is pending.
 pub fn asked(
     group: GroupId,
     replica: &Replica,
@@ -48,10 +47,10 @@ pub fn asked(
     Err(Violation::new(Check::PreVote, message))
 }
 
-/// A replica sends a message while its disk is full.
+/// Checks a message that a replica sends while its disk is full.
 ///
 /// # Errors
-/// Where it asks for a vote: it could not write down what it would be asked for.
+/// If it requests a pre-vote, although it could not persist anything.
 pub fn asked_without_room(group: GroupId, message: &Message) -> Verdict {
     if !matches!(&message.body, Body::RequestVote(ask) if ask.ballot == VoteKind::PreVote) {
         return Ok(());
@@ -60,16 +59,16 @@ pub fn asked_without_room(group: GroupId, message: &Message) -> Verdict {
     Err(Violation::new(Check::PreVote, message))
 }
 
-/// `replica`, whose clock shows `now`, was told that the node of the leader it follows is gone.
+/// Checks a `replica` that was notified, at `now` by its clock, that its leader's node is gone.
 ///
 /// # Errors
-/// Where it waits as if nothing had happened.
+/// If it does not shorten its election timeout.
 pub fn told_of_end(group: GroupId, replica: &Replica, now: Instant) -> Verdict {
     let timing = replica.timing();
-    // The last of many voters comes after the others, and one of a low priority after that.
+    // Voters campaign in turn, and those with a low priority last.
     let patience = timing.election * 3 / 4 + timing.election_delay.min(timing.election);
     let waits = replica.deadline().map_or(Duration::ZERO, |deadline| deadline.since(now));
-    // A promise is kept whatever one hears.
+    // A lease promise holds despite the notification.
     if waits <= patience || timing.lease.is_some() || !replica.configuration().is_voter(replica.id()) {
         return Ok(());
     }
@@ -78,8 +77,8 @@ pub fn told_of_end(group: GroupId, replica: &Replica, now: Instant) -> Verdict {
     Err(Violation::new(Check::PreVote, message))
 }
 
-/// Whether others need `replica` to stand for election: it is asked for its word by one whose log lacks what it holds, and
-/// is no voter by its own. Only where it has not heard of a leader for long, and has promised nothing to one.
+/// Whether `replica` must campaign although it is no voter in its own configuration, because a candidate with a shorter log needs its vote.
+/// This applies only if it has not heard from a leader for long, and is bound by no lease promise.
 pub fn calls_upon(replica: &Replica, message: &Message) -> bool {
     let Body::RequestVote(ask) = &message.body else { return false };
     let id = replica.id();
@@ -92,11 +91,10 @@ pub fn calls_upon(replica: &Replica, message: &Message) -> bool {
         && !ask.last.is_up_to_date_with(replica.last())
 }
 
-/// It was called upon.
+/// Checks a replica for which [`calls_upon`] held.
 ///
 /// # Errors
-/// Where it waits for nothing, so that a change of members that is in some logs only leaves the group without a leader
-/// (thesis, section 4.2.2).
+/// If it has no election timer, so that a partly replicated configuration change leaves the group leaderless (thesis, section 4.2.2).
 pub fn heeds(group: GroupId, replica: &Replica) -> Verdict {
     if replica.role().role == RoleKind::Faulted || replica.deadline().is_some() {
         return Ok(());
@@ -105,7 +103,7 @@ pub fn heeds(group: GroupId, replica: &Replica) -> Verdict {
     Err(Violation::new(Check::PreVote, message))
 }
 
-/// The first answer of each voter to the pre-vote of one replica that is under way.
+/// The first reply of each voter to a replica's current pre-vote.
 #[derive(Clone, Debug, Default)]
 pub struct PreVote {
     campaign: u64,
@@ -113,7 +111,7 @@ pub struct PreVote {
 }
 
 impl PreVote {
-    /// A replica is given a message: notes an answer to its pre-vote. Returns whether it is one.
+    /// Records the message if it is a reply to the replica's pre-vote. Returns whether it is one.
     pub fn hear(&mut self, replica: &Replica, message: &Message) -> bool {
         let Body::RequestVoteReply(reply) = &message.body else { return false };
         let report = replica.role();
@@ -121,7 +119,7 @@ impl PreVote {
             || report.role != RoleKind::PreCandidate
             || message.to != replica.id()
             || reply.campaign_term != report.term.next()
-            // It is taken back to a follower by that.
+            // A later term makes it a follower again.
             || message.term > report.term
         {
             return false;
@@ -134,10 +132,10 @@ impl PreVote {
         true
     }
 
-    /// It has handled that answer.
+    /// Checks the replica after it handled that reply.
     ///
     /// # Errors
-    /// Where it has a majority and goes on asking.
+    /// If it has a quorum and is still a pre-candidate.
     pub fn check(&self, group: GroupId, replica: &Replica) -> Verdict {
         let asks = replica.role().role == RoleKind::PreCandidate
             && replica.status().counters.campaigns == self.campaign;

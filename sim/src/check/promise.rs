@@ -1,5 +1,4 @@
-//! No message leaves before the write it rests on: a vote, an acknowledgement, a term that others
-//! may count on. What the sender's disk holds is compared with what its message says.
+//! Checks that no vote, acknowledgement or term is sent before it is durable, by comparing each message with its sender's disk.
 
 use std::{iter::from_fn, time::Duration};
 
@@ -13,16 +12,16 @@ use kotoba_db_cluster::{
 
 use super::{Check, Verdict, Violation};
 
-/// A replica that begins its log behind `start` sends a message while its disk holds these entries.
+/// Checks a message from a replica whose log begins after `start`, and whose disk holds `entries`.
 ///
 /// # Errors
-/// Where it acknowledges one whose bytes its disk has lost.
+/// If it acknowledges an entry whose payload its disk has lost.
 pub fn acknowledged(group: GroupId, message: &Message, start: Index, entries: &EntryIndex) -> Verdict {
     let Body::AppendReply(AppendReply { outcome: AppendOutcome::Accepted(accepted), .. }) = message.body
     else {
         return Ok(());
     };
-    // What is lost is among the last ones.
+    // Only recent entries are corrupted.
     let first = start.max(Index(accepted.0.saturating_sub(LOOKED_AT)));
     match (first.0 + 1..=accepted.0).map(Index).find(|index| entries.is_damaged(*index)) {
         Some(lost) => {
@@ -33,10 +32,10 @@ pub fn acknowledged(group: GroupId, message: &Message, start: Index, entries: &E
     }
 }
 
-/// A replica of which the log is damaged sends a message.
+/// Checks a message from a replica with a damaged log.
 ///
 /// # Errors
-/// Where others rely on what it may have forgotten: whom it voted for, whom it promised something, who leads.
+/// If the message depends on state that it may have lost: its vote, its lease promise, or the leader.
 pub fn damaged(group: GroupId, message: &Message) -> Verdict {
     let what = match &message.body {
         Body::RequestVote(_) => "asks for votes",
@@ -53,7 +52,7 @@ pub fn damaged(group: GroupId, message: &Message) -> Verdict {
     Err(Violation::new(Check::Promise, message))
 }
 
-/// A replica begins with a damaged log. Few such live to hear a heartbeat, so a copy of it is sent one.
+/// Checks a replica that starts with a damaged log. Few of those live to receive a heartbeat, so a copy is sent one.
 ///
 /// # Errors
 /// Like [`damaged`].
@@ -74,13 +73,13 @@ pub(crate) fn begins_damaged(group: GroupId, mut copy: Replica, now: Now) -> Ver
     })
 }
 
-/// Entries looked at for each acknowledgement, at most.
+/// The maximum number of entries checked for each acknowledgement.
 const LOOKED_AT: u64 = 64;
 
-/// A replica sends a message while its disk holds this of the group.
+/// Checks a message against its sender's durable state of the group.
 ///
 /// # Errors
-/// Where a crash could take back what the message says.
+/// If a crash could undo what the message says.
 pub fn sent(
     group: GroupId,
     message: &Message,

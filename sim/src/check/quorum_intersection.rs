@@ -1,5 +1,5 @@
-//! Any quorum of a configuration shares a voter with any quorum of the one before it (Raft thesis,
-//! section 4.1): else two leaders could decide without knowing of each other.
+//! Checks that every quorum of a configuration intersects every quorum of the previous one (Raft thesis, section 4.1). Otherwise two
+//! leaders could commit independently.
 
 use kotoba_base::hashed::HashMap;
 use kotoba_db_cluster::raft::{Configuration, GroupId, Index, ReplicaId, Term};
@@ -13,10 +13,10 @@ pub struct QuorumIntersection {
 }
 
 impl QuorumIntersection {
-    /// A configuration takes the place of another, in some log.
+    /// Checks a configuration that follows another in some log.
     ///
     /// # Errors
-    /// Where a quorum of one need not meet a quorum of the other.
+    /// If they have disjoint quorums.
     pub fn follows(
         &mut self,
         group: GroupId,
@@ -37,8 +37,7 @@ impl QuorumIntersection {
     }
 }
 
-/// Whether every quorum of `a` meets every quorum of `b`. Decided by looking at all sets of voters:
-/// groups are small.
+/// Whether every quorum of `a` intersects every quorum of `b`. Groups are small, so it enumerates all sets of voters.
 #[must_use]
 pub fn intersect(a: &Configuration, b: &Configuration) -> bool {
     let mut voters: Vec<ReplicaId> =

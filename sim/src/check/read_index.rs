@@ -1,14 +1,14 @@
-//! A read is served at an index that covers everything committed before it was asked for, by
-//! whichever leader (Raft thesis, section 6.4), whether or not a client has been told of it.
+//! Checks that a read index covers everything that any leader had committed when the read was requested, even if no client was told of it
+//! (Raft thesis, section 6.4).
 
 use kotoba_db_cluster::raft::{GroupId, Index};
 
 use super::{Check, Verdict, Violation};
 
-/// A read that was asked for when everything up to `committed` was committed is served at `index`.
+/// Checks a read that is served at `index`, and was requested when the commit index was `committed`.
 ///
 /// # Errors
-/// Where it misses some of it.
+/// If it misses a committed entry.
 pub fn served(group: GroupId, host: u32, committed: Index, index: Index) -> Verdict {
     if index >= committed {
         return Ok(());

@@ -1,9 +1,8 @@
-//! An operation takes effect between its call and its answer: what was answered before it began
-//! comes before it in the log (Herlihy and Wing, "Linearizability", 1990).
+//! Checks real-time order: an operation that was answered before another began precedes it in the log (Herlihy and Wing, "Linearizability",
+//! 1990).
 //!
-//! Because every answer names a place in the log, whose order is known, this takes one comparison
-//! an operation. The search for a sequential explanation that uses only what clients saw is in
-//! [`linearizability`](super::linearizability), on a sample of the runs.
+//! Every answer carries a log index, so this takes one comparison per operation. The black-box search in
+//! [`linearizability`](super::linearizability) runs on a sample of the runs.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +10,23 @@ use kotoba_db_cluster::raft::{GroupId, Index};
 
 use super::{Check, Verdict, Violation};
 
-/// The latest place in each group's log that a client has been told of.
+/// The highest log index of each group that a client has been told.
 #[derive(Clone, Debug, Default)]
 pub struct RealTime {
     told: BTreeMap<GroupId, Index>,
 }
 
 impl RealTime {
-    /// An operation begins: it must come behind the place returned here.
+    /// Returns the index that an operation which begins now must follow.
     #[must_use]
     pub fn invoked(&self, group: GroupId) -> Index {
         self.told.get(&group).copied().unwrap_or_default()
     }
 
-    /// A write that took effect at `index` is answered.
+    /// Checks the answer to a write that took effect at `index`.
     ///
     /// # Errors
-    /// Where it took effect before it was asked for.
+    /// If it took effect before its invocation.
     pub fn wrote(&mut self, group: GroupId, after: Index, index: Index) -> Verdict {
         self.tell(group, index);
         if index > after {
@@ -38,10 +37,10 @@ impl RealTime {
         Err(Violation::new(Check::RealTime, message))
     }
 
-    /// A read of the state at `index` is answered.
+    /// Checks the answer to a read of the state at `index`.
     ///
     /// # Errors
-    /// Where it misses what was known when it was asked for.
+    /// If it misses a result that was known at its invocation.
     pub fn read(&mut self, group: GroupId, after: Index, index: Index) -> Verdict {
         self.tell(group, index);
         if index >= after {

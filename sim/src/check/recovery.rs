@@ -1,7 +1,7 @@
-//! A restart finds what the disk was told to keep, or says that it is damaged.
+//! Checks that a restart finds every acknowledged write, or reports damage.
 //!
-//! What the log's writer had acknowledged before a crash is compared with what is read back: a
-//! group is as the last acknowledged batch left it, or as the batch left it that was being written.
+//! The writes acknowledged before a crash are compared with the recovered log. Each group must be as the last acknowledged batch left it,
+//! or as the batch in flight would have.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ impl Durable {
         }
         let place = Place { segment: None, offset: 0, length: 0 };
         for entry in &write.entries {
-            // One that another replica gives back stands where it stood.
+            // A repaired entry keeps its position.
             if entry.index > self.entries.last().index {
                 self.entries.push(entry.term, place);
             } else {
@@ -75,7 +75,7 @@ impl Kept {
         Self { groups: durable.insert_all() }
     }
 
-    /// What a restart found is what is held from now on; of damaged groups, what was held before.
+    /// Adopts the recovered state. Damaged groups keep their previous state.
     pub fn read_back(&mut self, recovery: &Recovery) {
         self.groups.retain(|group, _| recovery.groups.contains_key(group));
         for (&group, found) in recovery.groups.iter().filter(|(_, found)| found.damage.is_none()) {
@@ -89,7 +89,7 @@ impl Kept {
         self.groups.keys().copied()
     }
 
-    /// These writes are carried out.
+    /// Applies these writes.
     pub fn carry_out(&mut self, writes: &[GroupWrite]) {
         for write in writes {
             if write.remove {
@@ -102,20 +102,20 @@ impl Kept {
         }
     }
 
-    /// What would be held if these writes were carried out too.
+    /// The contents after these writes too.
     #[must_use]
     pub fn with(mut self, writes: &[GroupWrite]) -> Self {
         self.carry_out(writes);
         self
     }
 
-    /// What is held of a group: term and vote, where its log begins, and its entries.
+    /// A group's term and vote, the start of its log, and its entries.
     #[must_use]
     pub fn durable(&self, group: GroupId) -> Option<(HardState, &SnapshotMeta, &EntryIndex)> {
         self.groups.get(&group).map(|durable| (durable.hard_state, &durable.start, &durable.entries))
     }
 
-    /// Whether a position is held, as an entry or by a state with its effect.
+    /// Whether a position is held, as an entry or in a state that includes it.
     #[must_use]
     pub fn holds(&self, group: GroupId, position: Position) -> bool {
         self.groups.get(&group).is_some_and(|durable| {
@@ -150,10 +150,10 @@ fn lies_between(found: HardState, before: Option<&Durable>, after: Option<&Durab
     rank(before) < rank(found) && rank(found) < rank(after)
 }
 
-/// A log was opened for the `boot`th time; before that it was opened for the `before`th.
+/// Checks the epoch `boot` of a log that was last opened with the epoch `before`.
 ///
 /// # Errors
-/// Where that is no later life: what is told to an earlier one could be taken for this one's.
+/// If the epoch did not grow, so that messages to an earlier incarnation could be mistaken for current ones.
 pub fn opened(host: u32, before: BootEpoch, boot: BootEpoch) -> Verdict {
     if boot > before {
         return Ok(());
@@ -162,11 +162,10 @@ pub fn opened(host: u32, before: BootEpoch, boot: BootEpoch) -> Verdict {
     Err(Violation::new(Check::Recovery, message))
 }
 
-/// A log forgets everything up to `purged`; the state on disk has the effect of everything up to
-/// `state`.
+/// Checks a purge of the log up to `purged`, while the durable state includes everything up to `state`.
 ///
 /// # Errors
-/// Where a restart could find neither entries nor effect.
+/// If entries are purged that the durable state does not include.
 pub fn purged(group: GroupId, host: u32, purged: Index, state: Index) -> Verdict {
     if purged <= state {
         return Ok(());
@@ -176,12 +175,11 @@ pub fn purged(group: GroupId, host: u32, purged: Index, state: Index) -> Verdict
     Err(Violation::new(Check::Recovery, message))
 }
 
-/// A snapshot takes the place of a log's beginning. `held` is the term of the log's own entry at the
-/// snapshot's position.
+/// Checks a snapshot that replaces a log's prefix. `held` is the term of the log's own entry at the snapshot's position.
 ///
 /// # Errors
-/// Where entries behind it go too, although the log holds what the snapshot ends with (Raft paper,
-/// figure 13, rule 6): they may have been acknowledged.
+/// If later entries are discarded although the log holds the snapshot's last entry (Raft paper, figure 13, rule 6). They may have been
+/// acknowledged.
 pub fn installed(group: GroupId, write: &GroupWrite, held: Option<Term>) -> Verdict {
     let Some(meta) = &write.install else { return Ok(()) };
     match write.truncate_from {
@@ -193,11 +191,10 @@ pub fn installed(group: GroupId, write: &GroupWrite, held: Option<Term>) -> Verd
     }
 }
 
-/// A log was read back. `before` is what was acknowledged, `after` what would have been if the batch
-/// that was being written had made it.
+/// Checks a recovered log. `before` is the acknowledged state, and `after` also includes the batch in flight.
 ///
 /// # Errors
-/// Where a group is neither, and not said to be damaged.
+/// If a group matches neither, and is not reported as damaged.
 pub fn recovered(host: u32, before: &Kept, after: &Kept, recovery: &Recovery) -> Verdict {
     let groups = before.groups.keys().chain(after.groups.keys()).chain(recovery.groups.keys());
     for group in groups {

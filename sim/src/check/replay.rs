@@ -1,8 +1,6 @@
-//! The core is a function: the inputs that a run gave it, given again to the state it began with, lead
-//! to the same outputs and the same state.
+//! Checks that the core is deterministic: the same inputs from the same initial state give the same outputs and state.
 //!
-//! A [`Tape`] keeps what the shell of a real node gave its core. It is replayed when the run is over,
-//! by the bare core, with nothing of the shell around it.
+//! A [`Tape`] records the inputs that a real node's shell gave its core. After the run they are replayed on the bare core.
 
 use std::hash::{Hash, Hasher};
 
@@ -14,7 +12,7 @@ use kotoba_db_cluster::{
 use super::{Check, Verdict, Violation};
 use crate::stream_hash::StreamHash;
 
-/// Inputs between two looks at the whole state. Outputs are compared always.
+/// The number of inputs between two hashes of the whole state. Outputs are always compared.
 const LOOK_EVERY: usize = 64;
 
 /// Everything that one node's core was given.
@@ -23,12 +21,12 @@ pub struct Tape {
     pieces: Vec<Piece>,
 }
 
-/// A core from a state that was set on.
+/// A recording that starts from a given state.
 #[derive(Clone, Debug)]
 struct Piece {
     first: Node,
     inputs: Vec<(Now, NodeInput)>,
-    /// How many inputs led to which hash of the outputs so far and the state.
+    /// Checkpoints: the number of inputs, and the hash of the outputs so far and the state.
     looks: Vec<(usize, u64)>,
     outputs: StreamHash,
 }
@@ -41,28 +39,28 @@ fn with(outputs: &StreamHash, node: &Node) -> u64 {
 }
 
 impl Tape {
-    /// The core is in this state now, whatever led to it.
+    /// Starts a new recording from this state.
     pub fn set(&mut self, node: &Node) {
         self.pieces.retain(|piece| !piece.inputs.is_empty());
         let (inputs, looks) = (Vec::new(), Vec::new());
         self.pieces.push(Piece { first: node.clone(), inputs, looks, outputs: StreamHash::default() });
     }
 
-    /// The core is given an input.
+    /// Records an input.
     pub fn given(&mut self, now: Now, input: &NodeInput) {
         if let Some(piece) = self.pieces.last_mut() {
             piece.inputs.push((now, input.clone()));
         }
     }
 
-    /// The core wants something.
+    /// Records an output.
     pub fn wants(&mut self, output: &NodeOutput) {
         if let Some(piece) = self.pieces.last_mut() {
             output.hash(&mut piece.outputs);
         }
     }
 
-    /// The core has nothing more to say to its last input.
+    /// Records that the last input has no more outputs.
     pub fn done(&mut self, node: &Node) {
         if let Some(piece) = self.pieces.last_mut()
             && piece.inputs.len().is_multiple_of(LOOK_EVERY)
@@ -77,10 +75,10 @@ impl Tape {
         self.pieces.iter().map(|piece| piece.inputs.len()).sum()
     }
 
-    /// Gives everything once more to a bare core. `host` names the node.
+    /// Replays the tape on a bare core. `host` names the node.
     ///
     /// # Errors
-    /// Where it does or becomes something else.
+    /// If an output or a state differs.
     pub fn replay(self, host: u32) -> Verdict {
         self.pieces.into_iter().try_for_each(|piece| piece.replay(host))
     }
@@ -180,7 +178,7 @@ mod tests {
         record(&mut tape, &mut core, (1..2_000).step_by(10));
         assert_eq!(tape.inputs(), 200);
         assert_eq!(tape.clone().replay(1), Ok(()));
-        // Another seed waits for other times.
+        // Another seed gives other timeouts.
         let mut other = tape.clone();
         other.pieces[0].first = node(8);
         assert!(other.replay(1).is_err());

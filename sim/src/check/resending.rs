@@ -1,5 +1,5 @@
-//! What was sent is sent again at a pace. A leader that begins again for every answer that was overtaken by a later one,
-//! with a snapshot or with a window of entries, sends several messages for each that arrives, and so ever more of them.
+//! Checks that retransmissions are rate-limited. A leader that restarts a snapshot or a window of entries on every reordered reply sends
+//! several messages for each that it receives, and so causes a message storm.
 
 use std::collections::BTreeMap;
 
@@ -8,38 +8,38 @@ use kotoba_db_cluster::raft::{Body, Delegate, GroupId, Message, Position, Replic
 use super::{Check, Verdict, Violation};
 use crate::history::TrueTime;
 
-/// So often may a leader go back within a heartbeat: clocks that run fast or jump included.
+/// How often a leader may rewind a snapshot within a heartbeat interval, allowing for fast and jumping clocks.
 const RETURNS: u32 = 8;
-/// The same for entries, within a round too: it looks for the last that matches, term by term.
+/// The same for entries, also counted per round. It is higher because the leader probes for the last match term by term.
 const RETURNS_TO_ENTRIES: u32 = 24;
 
 /// What a leader sends one follower.
 #[derive(Clone, Copy, Debug)]
 struct Sending {
-    /// The snapshot; nothing for entries.
+    /// The snapshot, or `None` for entries.
     snapshot: Option<Position>,
-    /// Where the last part began, or the last message with entries.
+    /// The start of the last chunk, or of the last message with entries.
     offset: u64,
-    /// How often it went back, and since when that is counted.
+    /// The number of rewinds, and since when they are counted.
     returns: (u32, TrueTime),
     /// The leader's round then, for entries.
     round: Round,
 }
 
-/// What is under way.
+/// The transfers in progress.
 #[derive(Clone, Debug, Default)]
 pub struct Resending(BTreeMap<(GroupId, ReplicaId, ReplicaId), Sending>);
 
 impl Resending {
-    /// A message leaves.
+    /// Checks a sent message.
     ///
     /// # Errors
-    /// Where it goes back too often within one `heartbeat`.
+    /// If the leader rewinds too often within one `heartbeat`.
     pub fn sent(&mut self, now: TrueTime, group: GroupId, message: &Message, heartbeat: TrueTime) -> Verdict {
         let part = |chunk: &SnapshotChunk| (Some(chunk.snapshot.meta.position), chunk.offset, RETURNS);
         let mut round = Round(0);
         let ((snapshot, offset, most), to) = match &message.body {
-            // A delegate sends parts in the order in which it is told to; the leader is asked what it told.
+            // A delegate sends chunks as the leader instructs, so the leader's instructions are checked instead.
             Body::SnapshotChunk(chunk) if chunk.delegated => return Ok(()),
             Body::SnapshotChunk(chunk) => (part(chunk), message.to),
             Body::Delegate(delegate) => match &**delegate {

@@ -1,13 +1,13 @@
-//! A log forgets what it must: followers that are behind keep some of it, but no more than there is room for.
+//! Checks that the entries retained for lagging followers stay within the byte limit.
 
 use kotoba_db_cluster::raft::{GroupId, Index, Replica, RoleKind};
 
 use super::{Check, Verdict, Violation};
 
-/// `replica` was told that entries up to `index` may go, and how many bytes stay `at_most`.
+/// Checks a `replica` that was told to compact up to `index`, and to retain `at_most` that many bytes.
 ///
 /// # Errors
-/// Where it keeps more.
+/// If it keeps more.
 pub fn compacted(group: GroupId, replica: &Replica, index: Index, at_most: u64) -> Verdict {
     let (start, bytes) = (replica.status().start.index, replica.log_bytes());
     if start >= index || bytes <= at_most || replica.role().role == RoleKind::Faulted {

@@ -1,9 +1,8 @@
-//! What a client may rely on from one of its operations to the next (Terry et al., "Session
-//! guarantees for weakly consistent replicated data", 1994): it reads its own writes, its reads and
-//! its writes do not go back, and its writes come behind what it read.
+//! Checks the session guarantees: read your writes, monotonic reads, monotonic writes, and writes follow reads (Terry et al., "Session
+//! guarantees for weakly consistent replicated data", 1994).
 //!
-//! Every answer names a place in the log of its group, so that one look at each operation is enough.
-//! Linearizability implies all four; where one is broken, this says so in fewer words.
+//! Every answer carries a log index, so one pass over the operations is enough. Linearizability implies all four, but this check gives a
+//! shorter explanation.
 
 use std::{collections::BTreeMap, error, fmt};
 
@@ -12,16 +11,16 @@ use kotoba_db_cluster::raft::{GroupId, Index};
 use super::linearizability::Model;
 use crate::history::{End, History, TrueTime};
 
-/// What one operation of a client owes to an earlier one.
+/// A session guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
     /// A read sees the client's writes before it.
     ReadYourWrites,
     /// A read sees what the client's reads before it saw.
     MonotonicReads,
-    /// A write comes behind the client's writes before it.
+    /// A write is ordered after the client's earlier writes.
     MonotonicWrites,
-    /// A write comes behind what the client's reads before it saw.
+    /// A write is ordered after what the client's earlier reads saw.
     WritesFollowReads,
 }
 
@@ -45,9 +44,9 @@ pub struct Anomaly {
     pub client: u32,
     /// The group.
     pub group: GroupId,
-    /// The operation that ended first: its count, and the place in the log it was told.
+    /// The sequence number and log index of the operation that ended first.
     pub earlier: (u64, Index),
-    /// The one that was begun later.
+    /// The same for the operation that began later.
     pub later: (u64, Index),
 }
 
@@ -74,7 +73,7 @@ struct Told {
     ended: TrueTime,
 }
 
-/// Looks at each client's operations on each group.
+/// Checks each client's operations on each group.
 ///
 /// # Errors
 /// The first pair of operations that breaks a guarantee.
@@ -119,7 +118,7 @@ fn check_session(told: Vec<Told>) -> Result<(), (Guarantee, Told, Told)> {
             let Some(earlier) = earlier else {
                 continue;
             };
-            // A read may see the state that was seen before; a write has a place of its own.
+            // A read may repeat an earlier index, but a write has its own.
             let is_kept =
                 if later.is_read { later.index >= earlier.index } else { later.index > earlier.index };
             if !is_kept {
@@ -143,7 +142,7 @@ mod tests {
     const PUT: RegisterOperation = RegisterOperation::Put { key: 1, value: 1 };
     const GET: RegisterOperation = RegisterOperation::Get { key: 1 };
 
-    /// An operation of client 1 that took from `invoked` to one moment later.
+    /// An operation of client 1 that ends just after `invoked`.
     fn told(serial: u64, operation: RegisterOperation, invoked: TrueTime, index: u64) -> Registered {
         let answer = RegisterAnswer::Written { writes: 1 };
         let end = End::Answered { at: invoked + 1, answer, index: Index(index) };

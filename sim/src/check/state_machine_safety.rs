@@ -1,8 +1,7 @@
-//! One log, one state: if a replica has applied an entry at an index, no other one ever applies
-//! another there (Raft paper, section 5.4.3), and equal logs give equal states.
+//! Checks State Machine Safety: no two replicas apply different entries at the same index (Raft paper, section 5.4.3), and equal logs give
+//! equal states.
 //!
-//! The ledger holds what was committed first, by whomever, and the state a machine of its own
-//! reaches by it.
+//! The ledger records the first entry that any replica commits at each index, and applies it to a reference state machine.
 
 use kotoba_db_cluster::{
     raft::{Configuration, ConfigurationEntry, GroupId, Index, Position, Term},
@@ -12,18 +11,18 @@ use kotoba_db_cluster::{
 use super::{Check, Verdict, Violation};
 use crate::machine::StateMachine;
 
-/// What is committed in one group.
+/// The committed log of one group.
 #[derive(Clone, Debug)]
 pub struct Ledger<M: StateMachine> {
     group: GroupId,
     start: Index,
     start_term: Term,
     entries: Vec<Entry>,
-    /// Digest of the state behind every entry whose index is a multiple of `DIGEST_EVERY`.
+    /// Digest of the state after every entry whose index is a multiple of `DIGEST_EVERY`.
     digests: Vec<u64>,
     machine: M,
     last: Position,
-    /// Those the group began with, and all that were committed.
+    /// The initial configuration, and all committed ones.
     configurations: Vec<ConfigurationEntry>,
 }
 
@@ -53,23 +52,22 @@ impl<M: StateMachine> Ledger<M> {
         self.entries.get(at)
     }
 
-    /// The last members that are committed.
+    /// The last committed configuration.
     pub fn configuration(&self) -> &ConfigurationEntry {
         self.configurations.last().expect("the first one stays")
     }
 
-    /// The members that are in force at an index, where everything up to it is committed.
+    /// The configuration in effect at a committed index.
     pub fn configuration_at(&self, index: Index) -> Option<&Configuration> {
         let known = (self.start..=self.last.index).contains(&index);
         let before = self.configurations.iter().rfind(|entry| entry.index <= index).filter(|_| known);
         before.map(|entry| &entry.configuration)
     }
 
-    /// A replica learns that an entry is committed. Returns the machine's answer where this is news
-    /// and the entry asks the machine something.
+    /// Records that a replica learned of a committed entry. Returns the machine's answer if the entry is new and holds a command.
     ///
     /// # Errors
-    /// Where another entry is committed there, or one is skipped.
+    /// If another entry is committed there, or one is skipped.
     pub fn committed(&mut self, host: u32, entry: &Entry) -> Result<Option<Option<M::Answer>>, Violation> {
         if let Some(known) = self.entry(entry.index) {
             return if known == entry { Ok(None) } else { Err(self.differs(host, entry, known)) };
@@ -115,10 +113,10 @@ impl<M: StateMachine> Ledger<M> {
         Violation::new(Check::StateMachineSafety, message)
     }
 
-    /// A replica's state at an index.
+    /// Checks a replica's state at an index.
     ///
     /// # Errors
-    /// Where it differs from the ledger's there.
+    /// If it differs from the ledger's there.
     pub fn state(&self, host: u32, index: Index, machine: &M) -> Verdict {
         let expected = if index == self.last.index {
             self.machine.digest()
@@ -170,7 +168,7 @@ impl<M: StateMachine> Ledger<M> {
     }
 }
 
-/// What an entry asks the machine for, in words.
+/// Describes an entry's command.
 fn asked<M: StateMachine>(entry: &Entry) -> String {
     match entry.kind {
         EntryKind::Normal => M::describe(&entry.payload),

@@ -1,12 +1,11 @@
-//! A leader stays where it is followed, whoever asks for votes: one that was removed or cut off must not
-//! disturb a healthy group (Raft thesis, sections 4.2.3 and 9.6). Only whom the leader itself chose may
-//! take its place.
+//! Checks leader stickiness: a removed or partitioned replica's vote requests must not disrupt a healthy group (Raft thesis, sections 4.2.3
+//! and 9.6). Only the leader's own transfer target may depose it.
 
 use kotoba_db_cluster::raft::{Body, CampaignReason, GroupId, Message, Replica, RoleKind, Term};
 
 use super::{Check, Verdict, Violation};
 
-/// The term that `replica` leads, where `message` must not end that.
+/// The term that `replica` leads, if `message` must not depose it.
 #[must_use]
 pub fn led(replica: &Replica, message: &Message) -> Option<Term> {
     let report = replica.role();
@@ -14,10 +13,10 @@ pub fn led(replica: &Replica, message: &Message) -> Option<Term> {
     (asks && report.role == RoleKind::Leader).then_some(report.term)
 }
 
-/// It has handled the message.
+/// Checks the replica after it handled the message.
 ///
 /// # Errors
-/// Where it leads that term no more.
+/// If it no longer leads that term.
 pub fn asked(group: GroupId, replica: &Replica, led: Term) -> Verdict {
     let report = replica.role();
     if (report.role, report.term) == (RoleKind::Leader, led) {

@@ -1,15 +1,14 @@
-//! Leadership is handed over in order (Raft thesis, section 3.10): the leader takes nothing new
-//! meanwhile, and only a replica takes over that holds just what the leader had. Otherwise the one that
-//! was chosen may never catch up, or disturbs a leader that has gone on leading.
+//! Checks leadership transfer (Raft thesis, section 3.10): the leader accepts no proposals meanwhile, and the target campaigns only with
+//! exactly the leader's log. Otherwise the target may never catch up, or may disrupt a leader that has carried on.
 
 use kotoba_db_cluster::raft::{Body, GroupId, Message, Replica, RoleKind, TimeoutNow};
 
 use super::{Check, Verdict, Violation};
 
-/// A leader has appended what a client proposed.
+/// Checks a leader that appended a client's proposal.
 ///
 /// # Errors
-/// Where it is handing leadership over.
+/// If it is transferring leadership.
 pub fn proposed(group: GroupId, leader: &Replica) -> Verdict {
     leader.handing_over_to().map_or(Ok(()), |to| {
         let message = format!("{group}: {} takes proposals while {to} is to take over", leader.id());
@@ -17,10 +16,10 @@ pub fn proposed(group: GroupId, leader: &Replica) -> Verdict {
     })
 }
 
-/// `leader` sends a message.
+/// Checks a message that `leader` sends.
 ///
 /// # Errors
-/// Where it wishes that somebody takes over who lacks something, or while something is not committed.
+/// If it sends `TimeoutNow` to a target that lags, or while entries are uncommitted.
 pub fn offered(group: GroupId, leader: &Replica, message: &Message) -> Verdict {
     let Body::TimeoutNow(TimeoutNow { last }) = &message.body else { return Ok(()) };
     let held = super::lost_acknowledgements::counted(leader, message.to);
@@ -36,10 +35,10 @@ pub fn offered(group: GroupId, leader: &Replica, message: &Message) -> Verdict {
     Err(Violation::new(Check::Transfer, message))
 }
 
-/// A replica was told that its disk is full.
+/// Checks a replica that was told that its disk is full.
 ///
 /// # Errors
-/// Where it leads on as if nothing had happened: what is proposed would not become durable.
+/// If it keeps leading as before, although proposals cannot become durable.
 pub fn has_no_room(group: GroupId, replica: &Replica) -> Verdict {
     if replica.role().role != RoleKind::Leader || replica.handing_over_to().is_some() {
         return Ok(());
@@ -50,10 +49,10 @@ pub fn has_no_room(group: GroupId, replica: &Replica) -> Verdict {
     ))
 }
 
-/// A replica that was in no later term than `wish` is of has handled it.
+/// Checks a replica that handled a `TimeoutNow` of its own term or a later one.
 ///
 /// # Errors
-/// Where it stands for election with another log than the leader had.
+/// If it campaigns with a log other than the leader's.
 pub fn told(group: GroupId, replica: &Replica, TimeoutNow { last }: TimeoutNow) -> Verdict {
     let held = replica.last();
     if replica.role().role != RoleKind::Candidate || held == last {

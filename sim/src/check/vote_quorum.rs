@@ -1,5 +1,5 @@
-//! Who leads was voted for by a majority of the configuration in force, and in the middle of a change of
-//! several voters by one of each half (Raft paper, section 5.2; thesis, 4.3).
+//! Checks that a leader has the votes of a majority of its configuration, and in a joint configuration of each half (Raft paper, section
+//! 5.2; thesis, 4.3).
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub struct VoteQuorum {
 }
 
 impl VoteQuorum {
-    /// A message leaves: notes a vote that is given.
+    /// Records the message if it grants a vote.
     pub fn sent(&mut self, group: GroupId, message: &Message) {
         if let Body::RequestVoteReply(reply) = &message.body
             && reply.ballot == VoteKind::Vote
@@ -25,10 +25,10 @@ impl VoteQuorum {
         }
     }
 
-    /// A replica leads a term, with this configuration in force.
+    /// Checks a replica that was elected with this configuration.
     ///
     /// # Errors
-    /// Where too few voted for it.
+    /// If too few voted for it.
     pub fn elected(
         &self,
         group: GroupId,

@@ -9,7 +9,7 @@ use super::{Asked, Pace, Point, Source};
 use crate::history::TrueTime;
 
 const NANOS_PER_MILLISECOND: TrueTime = 1_000_000;
-/// A mutation without a time redraws one in so many streams.
+/// A mutation without a time redraws one in this many streams.
 const STREAMS_PER_REDRAW: u64 = 8;
 
 /// Random choices: the same seed gives the same ones, on every machine.

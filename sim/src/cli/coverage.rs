@@ -1,4 +1,4 @@
-//! The situations that a batch of seeds must meet. A simulator that no longer reaches one passes without testing it.
+//! The situations that a batch of seeds must reach. A simulator that no longer reaches one passes without testing it.
 
 use super::{engines::Engine, machines::MachineName, program, subject::Subject};
 use crate::{

@@ -26,8 +26,7 @@ impl Engine {
         }
     }
 
-    /// Itself, where it knows what to do with the options that were given. These are the world's, each
-    /// with whether it was.
+    /// Returns this engine if it supports the given options. `options` pairs each option of the fast engine with whether it was given.
     pub(super) fn with(self, options: &[(&str, bool)]) -> Result<Self, CommandError> {
         let given: Vec<_> = options.iter().filter(|(_, is_given)| *is_given).map(|(name, _)| *name).collect();
         if self == Self::World || given.is_empty() {

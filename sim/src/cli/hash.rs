@@ -1,4 +1,4 @@
-//! `hash`: what `verify` asks of other processes.
+//! `hash`: the command that `verify` runs in other processes.
 
 use super::{CommandError, Seeds, machines::MachineName, output, subject::Subject};
 use crate::{choice::Seeded, runner};

@@ -1,4 +1,4 @@
-//! Which state machine a run is about, and what the commands do with it, whatever its type.
+//! The selection of a run's state machine, behind a type-erased interface for the commands.
 
 use std::marker::PhantomData;
 
@@ -19,7 +19,7 @@ use crate::{
     transactions,
 };
 
-/// With more choices than this a page does not tell them one by one.
+/// A report does not list the choices if there are more than this.
 const CHOICES_MAX: usize = 400;
 
 /// A state machine by name.
@@ -84,21 +84,21 @@ pub(super) trait Simulated: Sync {
     /// Runs the choices of a source.
     fn run(&self, source: Box<dyn Source>, setup: Setup) -> Outcome;
 
-    /// The same, to be read.
+    /// Like `run`, with a readable trace.
     fn read(&self, source: Box<dyn Source>, setup: Setup) -> Reading;
 
-    /// Makes a failing run small, and tells what is left of it in words. Nothing where it does not fail.
+    /// Shrinks a failing run, and describes the remaining choices. Returns `None` if it does not fail.
     fn shrink(&self, source: Box<dyn Source>, setup: Setup, effort: Effort) -> Option<(Small, Vec<String>)>;
 
     /// Runs the choices of a source and shows them as a page.
     fn page(&self, source: Box<dyn Source>, setup: Setup, heading: Heading) -> (String, Outcome);
 }
 
-/// A run that was read.
+/// A run with its readable trace.
 pub(super) struct Reading {
     pub(super) outcome: Outcome,
     pub(super) lines: Vec<Line>,
-    /// What clients asked and were told, as `docs/engine/histories.md` describes.
+    /// The client history, as `docs/engine/histories.md` describes.
     pub(super) history: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! `mutants`: known bugs, put into the engine one at a time, to test the simulator itself.
+//! `mutants`: mutation testing of the simulator, which plants known bugs in the engine one at a time.
 
 use std::{path::PathBuf, process::Command};
 
@@ -121,14 +121,14 @@ fn by_id(id: &str) -> Result<Mutant, CommandError> {
     Mutant::by_id(id).ok_or_else(|| CommandError::new(format!("there is no bug {id}")))
 }
 
-/// Puts one bug into everything that runs from now on.
+/// Activates one bug for all later runs.
 #[cfg(kotoba_mutants)]
 pub(super) fn activate(id: Option<&str>) -> Result<(), CommandError> {
     let Some(id) = id else { return Ok(()) };
     if kotoba_base::mutants::activate_by_id(id) { Ok(()) } else { by_id(id).map(drop) }
 }
 
-/// Puts one bug into everything that runs from now on: not in this build.
+/// The stub for builds without mutants.
 #[cfg(not(kotoba_mutants))]
 pub(super) fn activate(id: Option<&str>) -> Result<(), CommandError> {
     match id {

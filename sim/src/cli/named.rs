@@ -1,4 +1,4 @@
-//! One run, as `replay`, `report` and `shrink` are told which.
+//! The selection of one run on the command line of `replay`, `report` and `shrink`.
 
 use std::path::{Path, PathBuf};
 
@@ -53,16 +53,16 @@ impl Named {
     }
 }
 
-/// A run that can be made.
+/// A run that is ready to execute.
 #[derive(Debug)]
 pub(super) struct Run {
     /// How the command line names it.
     pub(super) name: String,
-    /// What was wrong with it, where it is a case of the corpus.
+    /// The bug's description, for a corpus case.
     pub(super) cause: Option<String>,
     /// What is run.
     pub(super) subject: Subject,
-    /// The part of it that the command line says.
+    /// The part of it that was given on the command line.
     said: Subject,
     choices: Choices,
 }
@@ -134,7 +134,7 @@ impl Run {
         Ok(Self { name, cause: None, subject, said, choices })
     }
 
-    /// What stands over it.
+    /// The run's title.
     pub(super) fn title(&self) -> String {
         match &self.choices {
             Choices::Seed(seed) => format!("seed {seed}"),
@@ -151,7 +151,7 @@ impl Run {
         }
     }
 
-    /// What the whole program is run with: a seed, and the choices where they are not the seed's.
+    /// The arguments for the whole program: a seed, and the schedule if it overrides the seed's choices.
     pub(super) fn seed_and_schedule(&self) -> Result<(u64, Option<&Schedule>), CommandError> {
         match &self.choices {
             Choices::Seed(seed) => Ok((*seed, None)),
@@ -182,7 +182,7 @@ impl Run {
         Some(Failure { reason, replay: self.command("replay") })
     }
 
-    /// The command that does something with it.
+    /// The command line that runs the subcommand `what` on this run.
     pub(super) fn command(&self, what: &str) -> String {
         self.said.command(&format!("{what} {}", program::quoted(&self.name)))
     }
@@ -198,7 +198,7 @@ impl Run {
         Recording { subject, seed, choices: Some(schedule.choices), ..Recording::default() }
     }
 
-    /// Writes what came of this run, and says which commands read the file.
+    /// Writes a recording derived from this run, and prints the commands that read it.
     pub(super) fn keep(
         &self,
         recording: &Recording,

@@ -23,7 +23,7 @@ pub(super) enum Format {
 /// Prints lines of data.
 ///
 /// # Errors
-/// [`CommandError::Unread`] where whoever read them has seen enough: `replay 3 | head`.
+/// [`CommandError::Unread`] if the reader has closed the pipe, as in `replay 3 | head`.
 pub(super) fn lines(lines: impl IntoIterator<Item = impl Display>) -> Result<(), CommandError> {
     let mut out = BufWriter::new(io::stdout().lock());
     let printed = lines.into_iter().try_for_each(|line| writeln!(out, "{line}")).and_then(|()| out.flush());
@@ -45,6 +45,6 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), CommandError> {
 
 /// Writes a message to standard error.
 pub(super) fn message(line: &str) {
-    // Nobody may listen.
+    // Standard error may be closed.
     let _ = writeln!(io::stderr(), "{line}");
 }

@@ -1,4 +1,4 @@
-//! The program that runs: `kotoba-sim`, or somebody's own, which has one state machine.
+//! The identity of the running program: `kotoba-sim`, or an embedder's program for one state machine.
 
 use std::{any::type_name, env, sync::OnceLock};
 
@@ -10,7 +10,7 @@ use crate::{machine::StateMachine, services::ServiceWorkload};
 
 static OWN: OnceLock<Own> = OnceLock::new();
 
-/// The state machine of somebody's own program.
+/// The state machine of an embedder's program.
 #[derive(Clone, Copy)]
 pub(super) struct Own {
     pub(super) machine: &'static dyn Simulated,
@@ -18,9 +18,9 @@ pub(super) struct Own {
     pub(super) is_service: bool,
 }
 
-/// From now on everything is about this machine.
+/// Registers the program's state machine.
 pub(super) fn be_about<M: StateMachine + 'static>() {
-    // The first one stays: there is one `main`.
+    // The first registration wins, since there is only one `main`.
     let _first = OWN.set(Own {
         machine: machine::<M>(),
         name: short_name(type_name::<M::Model>()),
@@ -36,7 +36,7 @@ pub(super) fn be_about_service<W: ServiceWorkload + 'static>() {
     });
 }
 
-/// The machine that the program is about, where it is somebody's own.
+/// The registered machine, in an embedder's program.
 pub(super) fn own() -> Option<Own> {
     OWN.get().copied()
 }
@@ -52,7 +52,7 @@ fn short_name(path: &'static str) -> &'static str {
     plain.rsplit("::").next().unwrap_or(plain)
 }
 
-/// Says no to what only `kotoba-sim` can do: options, each with whether it was given.
+/// Rejects options that only `kotoba-sim` supports. `options` pairs each with whether it was given.
 pub(super) fn allows(options: &[(&str, bool)]) -> Result<(), CommandError> {
     match options.iter().find(|(_, is_given)| *is_given && own().is_some()) {
         None => Ok(()),
@@ -63,7 +63,7 @@ pub(super) fn allows(options: &[(&str, bool)]) -> Result<(), CommandError> {
     }
 }
 
-/// How the program was called, for a shell: what it says to repeat is repeated by that.
+/// The program's name as invoked, quoted for the replay commands that it prints.
 pub(super) fn called() -> String {
     let name =
         env::args_os().next().map_or_else(|| "kotoba-sim".into(), |name| name.to_string_lossy().into_owned());
@@ -75,7 +75,7 @@ pub(super) fn command_line() -> String {
     env::args_os().map(|word| quoted(&word.to_string_lossy())).collect::<Vec<_>>().join(" ")
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for a shell.
 pub(super) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+=:,@%\\".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {

@@ -8,10 +8,10 @@ use serde_json::Value;
 use super::{CommandError, subject::Subject};
 use crate::choice::Choice;
 
-/// A run that can be kept.
+/// The stored form of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Recording {
-    /// What was wrong, in a sentence: cases of the corpus say so.
+    /// The bug in one sentence, for corpus cases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<String>,
     /// The mutant that puts the bug back. Only `corpus` activates it: the run must then fail.
@@ -22,20 +22,20 @@ pub(super) struct Recording {
     pub(super) situations: BTreeMap<String, NonZeroU64>,
     #[serde(flatten)]
     pub(super) subject: Subject,
-    /// Alone: its choices, so that the run becomes another one when a profile is drawn another way.
-    /// Beside choices, of the whole program: all else in the run is luck, which the seed decides.
+    /// Without `choices`, the seed determines the run, which changes whenever the random draws do. With `choices`, it seeds the remaining
+    /// randomness of the whole program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) seed: Option<u64>,
-    /// Choices: the run stays the same for as long as they keep their points.
+    /// The run's choices, which stay valid as long as their points do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) choices: Option<Vec<Choice>>,
-    /// A name that nothing has is a mistake.
+    /// Unknown fields, which are an error.
     #[serde(flatten)]
     pub(super) unknown: BTreeMap<String, Value>,
 }
 
 impl Recording {
-    /// Reads what a file holds.
+    /// Parses a recording.
     pub(super) fn parse(path: &Path, json: &[u8]) -> Result<Self, CommandError> {
         let wrong = |what: &dyn std::fmt::Display| {
             CommandError::new(format!("{} holds no run: {what}", path.display()))

@@ -58,12 +58,12 @@ pub(super) struct Arguments {
     output: Format,
 }
 
-/// What came of all seeds.
+/// The summary of all seeds.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
     pub(super) seeds: u64,
     failures: Vec<FailedSeed>,
-    /// What so many seeds should have met: a failure too.
+    /// Situations that this many seeds should have reached but did not, which is a failure too.
     never_met: Vec<String>,
     pub(super) simulated_seconds: f64,
     cpu_seconds: f64,
@@ -82,7 +82,7 @@ struct FailedSeed {
     seed: u64,
     check: String,
     replay: String,
-    /// The command that shows it as a picture, where the engine can.
+    /// The command for its HTML report, if the engine has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     report: Option<String>,
     #[serde(skip)]
@@ -149,7 +149,7 @@ pub(super) fn simulate(arguments: &Arguments, budget: Option<Budget>) -> Result<
 }
 
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Whoever panics with it ends the program, once all threads did.
+    // A panic under this lock ends the program anyway, once all threads have ended.
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -220,7 +220,7 @@ impl Arguments {
     }
 }
 
-/// What came of the seeds so far.
+/// The running totals.
 struct Tally<'a> {
     engine: Engine,
     expected: BTreeMap<&'a str, u64>,
@@ -270,7 +270,7 @@ impl<'a> Tally<'a> {
         self.progress.bar.inc(1);
     }
 
-    /// What so many seeds should have met, and those so far have not.
+    /// The situations that this many seeds should have reached, and that have not occurred yet.
     fn missing(&self, seeds: u64) -> Vec<&'a str> {
         let Report { faults, situations, .. } = &self.report;
         let met =

@@ -1,8 +1,8 @@
-//! Ranges of seeds as people write them.
+//! Parses ranges of seeds.
 
 use std::{ops::Range, str::FromStr};
 
-/// Seeds from the first to the one before the last: `0..1000`, or one seed alone: `17`.
+/// A half-open range such as `0..1000`, or a single seed such as `17`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seeds(pub Range<u64>);
 

@@ -1,4 +1,4 @@
-//! What is run: the same for every command that runs something.
+//! The options that select what is run, shared by all commands.
 
 use clap::ValueEnum as _;
 use serde::{Deserialize, Serialize};
@@ -71,8 +71,8 @@ fn is_not_said(flag: &bool) -> bool {
 }
 
 impl Subject {
-    /// The engine. Says no where it has no use for something that was given: `others` are options of
-    /// the world that the command has beside these, each with whether it was.
+    /// Returns the engine, or an error if it does not support a given option. `others` pairs the command's other fast-engine options with
+    /// whether they were given.
     pub(super) fn engine(&self, others: &[(&str, bool)]) -> Result<Engine, CommandError> {
         let whole =
             [("--one-node", self.one_node), ("--upgrade", self.upgrade), ("--databases", self.databases)];
@@ -98,7 +98,7 @@ impl Subject {
         self.machine == Some(MachineName::Transactions)
     }
 
-    /// What is replicated.
+    /// The selected state machine.
     pub(super) fn machine(&self) -> &'static dyn Simulated {
         program::own().map_or_else(|| self.machine.unwrap_or_default().machine(), |own| own.machine)
     }
@@ -126,13 +126,13 @@ impl Subject {
         Seeded::mutated(seed, self.mutations.clone().unwrap_or_default())
     }
 
-    /// Before the first run of the world in this process.
+    /// Must be called before this process's first run of the fast engine.
     pub(super) fn begin(&self) -> Result<(), CommandError> {
         runner::silence_panics();
         mutants::activate(self.mutant.as_deref())
     }
 
-    /// These options, and those of a file where they leave something open.
+    /// These options, with a file's as defaults.
     pub(super) fn or(&self, file: &Self) -> Self {
         let scaled = if self.benchmark || self.short { self } else { file };
         Self {
@@ -150,12 +150,12 @@ impl Subject {
         }
     }
 
-    /// What is left to say when a file holds the rest.
+    /// The options that a recording does not store.
     pub(super) fn beside_file(&self) -> Self {
         Self { mutant: self.mutant.clone(), ..Self::default() }
     }
 
-    /// The command that does something else with the same: `what` names it and the run.
+    /// A command line with these options. `what` names the subcommand and the run.
     pub(super) fn command(&self, what: &str) -> String {
         let flag = |is_said: bool| is_said.then(String::new);
         let options = [

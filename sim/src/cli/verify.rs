@@ -1,4 +1,4 @@
-//! `verify`: whether a seed is the same run everywhere.
+//! `verify`: checks that a seed gives the same run everywhere.
 
 use std::{
     collections::BTreeMap,
@@ -130,7 +130,7 @@ fn verify_world(arguments: &Arguments) -> Result<(), CommandError> {
     let mut others = vec![("alone in a process of their own", alone)];
     let mut other = match &arguments.other {
         Some(path) => Some(Command::new(path)),
-        // How somebody's own program is built is not known here.
+        // The build command of an embedder's program is unknown.
         None if program::own().is_some() || arguments.same_build => None,
         None => {
             let mut cargo = Command::new("cargo");

@@ -1,4 +1,4 @@
-//! Runs of the whole program, one at a time: shown, and made small.
+//! Replays and shrinks single runs of the whole program.
 
 use std::path::Path;
 
@@ -11,10 +11,10 @@ use crate::{
     },
 };
 
-/// Runs that making one small may take: about a minute.
+/// The run budget for shrinking: about a minute.
 const RUNS: u64 = 80;
 
-/// The engine for what was asked, built.
+/// Builds the engine for the given options.
 pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandError> {
     let settings = Settings { mutant: subject.mutant.clone(), setup: subject.setup(), build };
     let engine = Engine::build(&settings, output::message).map_err(CommandError::new)?;
@@ -25,7 +25,7 @@ pub(super) fn engine(subject: &Subject, build: Build) -> Result<Engine, CommandE
     Ok(if subject.has_transactions() { engine.with_transactions() } else { engine })
 }
 
-/// Prints what happens in a run, a line a fault.
+/// Prints a run's events, one line for each fault.
 pub(super) fn replay(run: &Run, history: Option<&Path>) -> Result<(), CommandError> {
     let (seed, schedule) = run.seed_and_schedule()?;
     let engine = engine(&run.subject, Build::Release)?;
@@ -45,7 +45,7 @@ pub(super) fn conclude(Told { outcome, .. }: &Told) {
     output::message(&format!("{events} events, {seconds:.1} s, hash {trace}"));
 }
 
-/// Makes a failing run small. Returns its seed and the choices that are left.
+/// Shrinks a failing run. Returns its seed and the remaining choices.
 pub(super) fn shrink(run: &Run, runs: Option<u64>) -> Result<(u64, Schedule), CommandError> {
     let (seed, schedule) = run.seed_and_schedule()?;
     let engine = engine(&run.subject, Build::Release)?;
@@ -60,7 +60,7 @@ pub(super) fn shrink(run: &Run, runs: Option<u64>) -> Result<(u64, Schedule), Co
             choices: outcome.choices,
         })
     })?;
-    // What is left of the story.
+    // Replay the shrunk run to show its events.
     let told = tell(Some(&small))?;
     told.lines.iter().for_each(|line| output::message(line));
     conclude(&told);

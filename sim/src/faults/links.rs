@@ -1,4 +1,4 @@
-//! How links are cut.
+//! Network partitions and other link faults.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 const CLOG_MAX: Duration = Duration::from_secs(3);
-/// How long a flapping link stays as it is, at most.
+/// The longest time between two toggles of a flapping link.
 pub const FLAP_EVERY: Duration = Duration::from_millis(150);
 
 /// A change of links.
@@ -17,31 +17,31 @@ pub const FLAP_EVERY: Duration = Duration::from_millis(150);
 pub enum Links {
     /// Every link is open.
     Heal,
-    /// Those of a pattern are cut, the others open, until links change again.
+    /// The links of a pattern are cut and the others open, until the next change.
     Cut(Pattern),
-    /// The link from one host to another holds what is sent, for so long.
+    /// The link from one host to another holds back its messages for this long.
     Clog(usize, usize, TrueTime),
-    /// It is cut and opened again and again, for so long.
+    /// The link is repeatedly cut and reopened for this long.
     Flap(usize, usize, TrueTime),
 }
 
 /// Which links are cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// A host is alone.
+    /// A host is isolated.
     Apart(usize),
-    /// It is not heard.
+    /// A host's outgoing links are cut.
     Mute(usize),
-    /// It hears nothing.
+    /// A host's incoming links are cut.
     Deaf(usize),
-    /// Two sides: a bit says on which a host is.
+    /// A partition into two sides, with one bit for each host.
     Sides(u64),
-    /// Everybody talks to two neighbours only.
+    /// Each host reaches only its two neighbours.
     Ring,
 }
 
 impl Links {
-    /// Draws one for a victim; nothing where it would be a link to itself.
+    /// Draws a change for a victim. Returns `None` if it would be a link to itself.
     pub(super) fn draw(choices: &mut Chooser, hosts: usize, victim: usize) -> Option<Self> {
         Some(match choices.below(Topic::Link, 0, 7) {
             0 => Self::Heal,
@@ -66,8 +66,7 @@ impl Links {
 }
 
 impl Pattern {
-    /// Whether the link from one to the other of `hosts` is cut. Whoever has a higher number than they is a
-    /// client, and on the first side.
+    /// Whether the link between two of `hosts` is cut. Higher numbers are clients, which are on the first side.
     #[must_use]
     pub const fn cuts(self, hosts: usize, from: usize, to: usize) -> bool {
         match self {
@@ -80,7 +79,7 @@ impl Pattern {
     }
 }
 
-/// How long a flapping link stays as it is now.
+/// Draws the time until a flapping link toggles.
 pub fn flap(choices: &mut Chooser) -> TrueTime {
     let longest = nanos(FLAP_EVERY);
     // The calmest flapping is the slowest.

@@ -1,5 +1,4 @@
-//! A history as JSON lines, an event a line, in the form of Jepsen's histories, so that other
-//! checkers can read it. `docs/engine/histories.md` describes it.
+//! Histories as JSON lines in Jepsen's format, one event per line, for other checkers. `docs/engine/histories.md` describes it.
 
 use std::{
     collections::BTreeMap,
@@ -12,18 +11,18 @@ use serde_json::Value;
 
 use super::{End, History, Operation, TrueTime};
 
-/// Why lines are no history.
+/// Why a history could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// They cannot be read.
+    /// Reading the input failed.
     #[error("the history cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// A line is no event of this kind of history.
+    /// A line is not a valid event of this kind of history.
     #[error("line {line} is no event: {cause}")]
     NoEvent {
         /// Counted from 1.
         line: usize,
-        /// What the reader says.
+        /// The JSON parser's error.
         cause: serde_json::Error,
     },
     /// A process begins an operation before its last one ended, or ends one that it did not begin.
@@ -65,14 +64,14 @@ struct Event {
     log: Option<Index>,
 }
 
-/// `f` of an operation that is no variant of an enumeration.
+/// The `f` of an operation that is not an enum variant.
 const NO_VARIANT: &str = "value";
 
 impl<O: Serialize, A: Serialize> History<O, A> {
-    /// Writes the history; `key` is that of the machine.
+    /// Writes the history. `key` is the machine's key function.
     ///
     /// # Errors
-    /// Where writing fails, or an operation or answer has no JSON form.
+    /// If writing fails, or an operation or answer has no JSON form.
     pub fn write_json_lines(&self, key: impl Fn(&O) -> u64, out: &mut impl Write) -> io::Result<()> {
         let mut processes = Processes::default();
         let mut process_of = BTreeMap::new();
@@ -95,8 +94,7 @@ impl<O: Serialize, A: Serialize> History<O, A> {
         Ok(())
     }
 
-    /// When each operation was called and how it ended, in the order of time. At one moment, calls
-    /// come first. Operations of unknown outcome end when everything else has.
+    /// All invocations and completions in time order, with invocations first on ties. Operations of unknown outcome complete last.
     fn events(&self) -> Vec<(TrueTime, Type, usize)> {
         let (mut events, mut unknown) = (Vec::new(), Vec::new());
         for (at, operation) in self.operations.iter().enumerate() {
@@ -117,7 +115,7 @@ impl<O: DeserializeOwned, A: DeserializeOwned> History<O, A> {
     /// Reads what [`History::write_json_lines`] wrote.
     ///
     /// # Errors
-    /// Names the first line that has no place in a history.
+    /// Names the first invalid line.
     pub fn read_json_lines(input: impl BufRead) -> Result<Self, ReadError> {
         let mut history = Self::default();
         let mut pending = BTreeMap::new();
@@ -153,7 +151,7 @@ impl<O: DeserializeOwned, A: DeserializeOwned> History<O, A> {
     }
 }
 
-/// An enumeration's variant becomes the event's function, what it holds its value.
+/// Splits an enum into the event's function (the variant) and its value (the fields).
 fn name_and_value(operation: Value) -> (String, Value) {
     match operation {
         Value::String(name) if name != NO_VARIANT => (name, Value::Null),
@@ -179,8 +177,8 @@ fn variant(f: String, value: Value) -> Value {
     }
 }
 
-/// Numbers for processes. A process has one operation at a time, as Jepsen demands, so that a
-/// client has several if it has several operations; one whose outcome is unknown keeps its process.
+/// Assigns process numbers. Jepsen allows a process one operation at a time, so a client with concurrent operations has several. An
+/// operation of unknown outcome keeps its process.
 #[derive(Default)]
 struct Processes {
     count: u64,

@@ -1,5 +1,5 @@
-//! What a healthy cluster does at the first attempt. Among faults a request may fail, so only this tells a feature that never works
-//! from one that is unlucky.
+//! Checks that requests succeed at the first attempt in a healthy cluster. Under faults any request may fail, so only this detects a
+//! feature that never works.
 
 use kotoba_db_cluster::{
     host::{ReplicaId, RequestError},
@@ -26,7 +26,7 @@ impl World {
         if !self.is_healthy() {
             return Ok(());
         }
-        // Promises and transfers from before have run out.
+        // Let earlier lease promises and transfers expire.
         self.run_until(self.now + 3 * nanos(self.config.timing.election))?;
         for group in self.groups.clone() {
             self.check_requests(group)?;
@@ -71,7 +71,7 @@ impl World {
         self.demand(group, &[Call::Read; 2], PROMPTLY, Ok(()))
     }
 
-    /// The leader must be new: one that has offered its place holds no lease in that term.
+    /// The leader must be new, because one that has begun a transfer holds no lease in that term.
     fn check_lease(&mut self, group: GroupId) -> Verdict {
         if self.config.timing.lease.is_none() {
             return Ok(());

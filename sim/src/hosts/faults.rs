@@ -16,7 +16,7 @@ pub(super) enum Fault {
     /// Tasks wait.
     Stall,
     Isolation,
-    /// Its peers hear that its connections were closed.
+    /// Its peers are notified that its connections closed.
     Disconnection,
 }
 

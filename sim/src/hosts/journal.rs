@@ -33,7 +33,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Its store lags by up to so many commands.
+    /// Its store lags by up to this many commands.
     const FLUSH_EVERY: usize = 3;
     /// Enough for several chunks.
     const SNAPSHOT_COPIES: usize = 40;

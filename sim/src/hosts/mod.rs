@@ -1,7 +1,7 @@
 //! `Member` and `Host` as an application runs them: through their public API, with their own scheduler and wire format.
 //!
-//! The [world](crate::world) drives the engine below them in any order, and looks inside. This looks only at what the guide promises:
-//! outcomes, timeouts, and the commands that a state machine is given.
+//! The [world](crate::world) is a white-box test that drives the engine below them in any order. This black-box test checks only what the
+//! guide promises: outcomes, timeouts, and the commands that a state machine is given.
 
 mod contracts;
 mod faults;
@@ -22,7 +22,7 @@ use crate::{
     trace::Trace,
 };
 
-/// The situations that 200 seeds must meet.
+/// The situations that 200 seeds must reach.
 pub(crate) const EXPECTED: [Situation; 14] = [
     Situation::Elected,
     Situation::WriteAnswered,

@@ -1,4 +1,4 @@
-//! What a healed cluster must do: serve, converge, compact its logs, fall silent, and replace a dead leader quickly.
+//! What a healed cluster must do: serve, converge, compact its logs, hibernate, and replace a dead leader quickly.
 
 use kotoba_db_cluster::raft::{GroupId, Replica};
 
@@ -115,14 +115,14 @@ impl World {
         members.into_iter().find(is_awake).map(|node| format!("member {} does not hibernate", node + 1))
     }
 
-    /// Whether all processes run, and no fault is under way or waiting.
+    /// Whether all processes run, and no fault is active or pending.
     pub(super) fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node: &Node| {
             node.isolated_until < self.now && node.life.as_ref().is_some_and(|life| life.is_sound(self.now))
         })
     }
 
-    /// Without a lease, followers that hear of their leader's end do not wait for the election timeout.
+    /// Without a lease, followers that are notified of their leader's death do not wait for the election timeout.
     fn check_failover(&mut self) -> Verdict {
         let ([group], true) = (&self.groups[..], self.config.timing.lease.is_none() && self.is_healthy())
         else {
@@ -134,7 +134,7 @@ impl World {
         };
         let Some(leader) = self.leader(*group).filter(has_majority) else { return Ok(()) };
         self.requests.retain(|_, request| request.node != leader);
-        // No packet arrives behind the end of its connection.
+        // No packet arrives after its connection has closed.
         (self.nodes[leader].life, self.nodes[leader].isolated_until) = (None, TrueTime::MAX);
         self.disconnect(leader);
         let within = nanos(self.config.timing.election - self.config.timing.heartbeat);

@@ -18,7 +18,7 @@ use crate::{
     trace::Kind,
 };
 
-/// A request's timeout may be noticed so late.
+/// A request's timeout may be noticed this late.
 const TIMEOUT_SLACK: TrueTime = 1_000 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug)]

@@ -34,7 +34,7 @@ use crate::{
 
 pub(super) const MILLISECOND: TrueTime = 1_000_000;
 const FAULTS_END: TrueTime = 8_000 * MILLISECOND;
-/// Polls of a run, at most. More are a livelock.
+/// The maximum number of polls in a run. More are a livelock.
 const POLLS_MAX: u64 = 1_000_000;
 
 pub(super) enum Event {
@@ -47,7 +47,7 @@ pub(super) enum Event {
         to: usize,
         packet: Vec<u8>,
     },
-    /// A task of the node's life with this number.
+    /// A task of the node's incarnation with this number.
     Task(usize, u64, Box<Task<Journal>>),
     FreeSpace(usize),
     Requests,
@@ -64,12 +64,12 @@ pub(super) struct Life {
     pub(super) tasks: usize,
     pub(super) stalled_until: TrueTime,
     pub(super) is_stopping: bool,
-    /// A flush is to fail, or the power.
+    /// A flush failure or a power loss is pending.
     pub(super) may_fail: bool,
 }
 
 impl Life {
-    /// Whether no fault is under way or waiting.
+    /// Whether no fault is active or pending.
     pub(super) fn is_sound(&self, now: TrueTime) -> bool {
         self.stalled_until < now && !self.may_fail && !self.is_stopping
     }

@@ -20,7 +20,7 @@ use crate::{
     trace::Trace,
 };
 
-/// The situations that 200 seeds must meet.
+/// The situations that 200 seeds must reach.
 pub(crate) const EXPECTED: [Situation; 14] = [
     Situation::WriteAnswered,
     Situation::ReadAnswered,

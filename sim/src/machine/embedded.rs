@@ -41,8 +41,8 @@ pub trait Workload {
         Ok(())
     }
 
-    /// A number that differs where two states differ. The default hashes the `Debug` text, which also shows a field that
-    /// snapshots omit; override it if equal states can print differently, as hash maps do.
+    /// A hash of the state. The default hashes the `Debug` text, which also shows a field that snapshots omit; override it if equal states
+    /// can print differently, as hash maps do.
     fn digest(machine: &Self::Machine) -> u64 {
         xxh3_64(format!("{machine:?}").as_bytes())
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{Machine, Request, StateMachine};
 use crate::{choice::Chooser, difference};
 
-/// A machine that carries out each request once, however often it is retried: it remembers the
-/// answers that the client may still ask for.
+/// Wraps a machine so that each request is applied once, however often it is retried. It caches the answers that clients have not
+/// acknowledged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "M: Machine"))]
 pub struct ExactlyOnce<M: Machine> {
@@ -18,10 +18,10 @@ pub struct ExactlyOnce<M: Machine> {
     sessions: BTreeMap<u32, Session<M::Answer>>,
 }
 
-/// What is remembered of a client.
+/// A client's session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Session<A> {
-    /// Requests before this one are over: they are neither repeated nor carried out any more.
+    /// Requests below this serial are acknowledged, and are neither answered nor applied again.
     over_below: u64,
     answers: BTreeMap<u64, A>,
 }

@@ -29,7 +29,7 @@ use self::store::Store;
 use super::{Request, StateMachine};
 use crate::choice::Chooser;
 
-/// After this many entries the rows are summed up, to see that the running digest is theirs.
+/// The number of entries between full recomputations that verify the incremental digest.
 const FULL_DIGEST_EVERY: u64 = 256;
 
 /// One group's graph and its rows.
@@ -94,7 +94,7 @@ impl StateMachine for Graph {
 
     fn refuses_reuse(answer: Option<&GraphAnswer>) -> Option<bool> {
         let code = GraphError::RequestReused.code();
-        // Expired: what the id stood for is forgotten, and so is the id.
+        // An expired id is forgotten, along with its operation.
         Some(answer.is_none_or(|answer| *answer == GraphAnswer::Refused(Refusal::Undeserved { code })))
     }
 

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Machine;
 use crate::choice::{Chooser, Topic};
 
-/// Registers there are: few, so that clients meet.
+/// The number of registers, which is small so that clients contend.
 const KEYS: u64 = 6;
 
 /// A map from keys to numbers, each with a count of its writes.
@@ -25,33 +25,33 @@ struct Written {
     writes: u64,
 }
 
-/// What can be asked of registers. Every value that is written differs from all others.
+/// An operation on registers. Every written value is unique.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegisterOperation {
     /// Read a register.
     Get {
-        /// Which.
+        /// The register.
         key: u64,
     },
     /// Write a register.
     Put {
-        /// Which.
+        /// The register.
         key: u64,
         /// Its new value.
         value: u64,
     },
-    /// Write a register that was written this often.
+    /// Compare-and-set on a register's write count.
     PutIf {
-        /// Which.
+        /// The register.
         key: u64,
-        /// How often it must have been written.
+        /// The expected write count.
         writes: u64,
         /// Its new value.
         value: u64,
     },
 }
 
-/// What registers answer.
+/// The result of a register operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegisterAnswer {
     /// The register's content: the value, and how often it was written.
@@ -61,12 +61,12 @@ pub enum RegisterAnswer {
         /// Writes so far.
         writes: u64,
     },
-    /// It was written, and this often by now.
+    /// The write succeeded.
     Written {
         /// Writes so far, this one included.
         writes: u64,
     },
-    /// It was not written: it had been written more or less often.
+    /// The write was refused because the write count differs.
     Refused {
         /// Writes so far.
         writes: u64,

@@ -1,8 +1,8 @@
-//! The meta group of clusters that are upgraded: nodes run the first released program or this one, and change over while
-//! others join, lose their disks and raise the feature level.
+//! The meta group during a rolling upgrade. Nodes run either the first release or this program, and switch while others join, lose their
+//! disks and raise the feature level.
 //!
-//! What a node runs is no part of the real state. It is here, because the state must fit it: as long as a member runs the
-//! released program, that one makes the same of the log; and the level is raised only when none can any more.
+//! The real state does not record which program a node runs. The model does, to check two things: while any member runs the release, it
+//! interprets the log the same way; and the level is raised only when no member can run the release any more.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 use super::Machine;
 use crate::choice::{Chooser, Topic};
 
-/// Clusters there are, each with a history of its own.
+/// The number of clusters, each with its own history.
 const CLUSTERS: u64 = 6;
-/// Nodes that each begins with, and has at most.
+/// The initial number of nodes in a cluster, followed by the maximum.
 const FIRST_NODES: u8 = 3;
 const NODES: u64 = 6;
 
@@ -47,11 +47,11 @@ pub struct Upgrades(BTreeMap<u64, Cluster>);
 struct Cluster {
     /// The meta group's state, encoded.
     group: Vec<u8>,
-    /// What the released program makes of the same log.
+    /// The release's state after the same log.
     released: Vec<u8>,
     /// Data directories by their numbers in the cluster.
     directories: BTreeMap<u64, Directory>,
-    /// What the node that leads saw when it looked last; the cluster may have changed since.
+    /// The leader's last observation, which may be stale.
     seen: Seen,
 }
 
@@ -59,13 +59,13 @@ struct Cluster {
 struct Directory {
     /// This program runs on it, not the released one.
     is_new: bool,
-    /// The released one does not open it any more.
+    /// The release can no longer open it.
     is_marked: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Seen {
-    /// All members, where all were ready for the next level.
+    /// All members, if all were ready for the next level.
     able: Vec<u64>,
     /// Whether the level was above the first.
     is_raised: bool,
@@ -80,23 +80,23 @@ pub struct UpgradeOperation {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Event {
-    /// Somebody asks for the level.
+    /// A client reads the level.
     Ask,
     /// A node is started with a program.
     Start { node: u64, is_new: bool },
     /// A node that runs this program marks its directory.
     Mark { node: u64 },
-    /// The node that leads looks who is ready.
+    /// The leader checks which members are ready.
     Look,
-    /// It has the level raised, if all were when it looked.
+    /// The leader raises the level, if all were ready at that check.
     Raise,
-    /// A node comes, or comes back without its disk.
+    /// A node joins, or rejoins without its disk.
     Join { node: u64, is_new: bool, serial: u64 },
-    /// The meta group has let go of those that were replaced.
+    /// The meta group removes the replaced peers.
     Settle,
 }
 
-/// What one is told of a cluster.
+/// The result of an upgrade operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeAnswer {
     /// Whether anything was done.
@@ -187,7 +187,7 @@ impl Cluster {
             MetaCommand::AddNode { node_id: NodeId(format!("node-{serial}")), address, incarnation }
         };
         let entry = match (self.seen.is_raised, is_new) {
-            // The node that leads refuses it.
+            // The leader refuses it.
             (true, false) => return false,
             (true, true) => LevelCommand::Admit { level: FeatureLevel::CURRENT, command }.encode(),
             (false, _) => command.encode(),
@@ -282,7 +282,7 @@ impl Machine for Upgrades {
 mod tests {
     use super::*;
 
-    /// Lets things happen to one cluster.
+    /// Applies events to one cluster.
     fn after(events: &[Event]) -> (Upgrades, UpgradeAnswer) {
         let mut machine = Upgrades::default();
         let mut answer = machine.read(&UpgradeOperation { cluster: 0, event: Event::Ask });

@@ -1,4 +1,4 @@
-//! Building the engine, and running it once for each seed.
+//! Builds the madsim program, and runs it once for each seed.
 
 use std::{
     env,
@@ -32,7 +32,7 @@ use crate::{
 
 /// The program that runs one seed.
 pub const PROGRAM: &str = "kotoba-sim-madsim";
-/// Lines of a crashed process' talk that a failure quotes.
+/// The lines of a crashed process's output that a failure quotes.
 const LINES_QUOTED: usize = 20;
 /// Time between two progress lines of a build.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ const SIGXCPU: i32 = 24;
 pub struct Settings {
     /// A mutant that the product is built with and runs as.
     pub mutant: Option<String>,
-    /// How much a run holds, and how often replication fails.
+    /// The run's size, and how often replication fails.
     pub setup: Setup,
     /// How the engine is built.
     pub build: Build,
@@ -81,9 +81,9 @@ pub enum LaunchError {
     /// A process could not be started.
     #[error("cannot start {}: {error}", program.display())]
     Unstarted {
-        /// Which.
+        /// The program.
         program: PathBuf,
-        /// Why.
+        /// The cause.
         error: io::Error,
     },
 }
@@ -246,20 +246,20 @@ pub struct Engine {
     cpu_seconds_max: u64,
 }
 
-/// A run, and what its process said of it line by line.
+/// A run, with the log lines of its process.
 #[derive(Clone, Debug)]
 pub struct Told {
-    /// What it came to, with its choices.
+    /// Its outcome and choices.
     pub outcome: Outcome,
     /// Faults and violations.
     pub lines: Vec<String>,
 }
 
 impl Engine {
-    /// Has cargo build it, unless `KOTOBA_SIM_ENGINE` names one; `talk` hears that this may take a while.
+    /// Builds the engine with cargo, unless `KOTOBA_SIM_ENGINE` names one. `talk` receives progress messages.
     ///
     /// # Errors
-    /// Where it cannot be built.
+    /// If it cannot be built.
     pub fn build(settings: &Settings, talk: fn(&str)) -> Result<Self, LaunchError> {
         let program = program(settings, Priority::Normal, talk)?;
         let cpu_seconds_max = cpu_seconds_max(settings.build)
@@ -275,51 +275,51 @@ impl Engine {
         Ok(Self { program, options, cpu_seconds_max })
     }
 
-    /// The same, with clients that run transactions beside the others.
+    /// Adds clients that run transactions.
     #[must_use]
     pub fn with_transactions(mut self) -> Self {
         self.options.push("--transactions".to_owned());
         self
     }
 
-    /// The same with a cluster of one node.
+    /// Uses a cluster of one node.
     pub(crate) fn on_one_node(mut self) -> Self {
         self.options.push("--one-node".to_owned());
         self
     }
 
-    /// The same with databases that are created, copied and dropped.
+    /// Adds databases that are created, copied and dropped.
     pub(crate) fn with_databases(mut self) -> Self {
         self.options.push("--databases".to_owned());
         self
     }
 
-    /// The same with a rolling upgrade among the faults.
+    /// Adds a rolling upgrade during the faults.
     pub(crate) fn with_upgrade(mut self) -> Self {
         self.options.push("--upgrade".to_owned());
         self
     }
 
-    /// The same with some of each seed's choices redrawn.
+    /// Redraws some of each seed's choices.
     pub(crate) fn with_mutations(mut self, mutations: &Mutations) -> Self {
         self.options.push(format!("--mutations={mutations}"));
         self
     }
 
-    /// The same in three regions, in place of drawn faults.
+    /// Runs in three regions, without drawn faults.
     pub(crate) fn in_regions(mut self) -> Self {
         self.options.push("--regions".to_owned());
         self
     }
 
-    /// The same on so many healthy nodes, whose messages are counted.
+    /// Runs on this many healthy nodes, and counts their messages.
     pub(crate) fn scaled_to(mut self, nodes: u8) -> Self {
         self.cpu_seconds_max = self.cpu_seconds_max.saturating_mul(nodes.into());
         self.options.push(format!("--scaling={nodes}"));
         self
     }
 
-    /// The same with one lasting fault, in place of drawn faults.
+    /// Injects one lasting fault instead of drawn faults.
     pub(crate) fn in_scenario(mut self, scenario: Scenario, fault_seconds: u64) -> Self {
         self.cpu_seconds_max = self.cpu_seconds_max.saturating_mul(1 + fault_seconds / FAULT_SECONDS);
         self.options
@@ -336,15 +336,15 @@ impl Engine {
         self.run_with(seed, None)
     }
 
-    /// The same with the choices of a schedule, if there is one.
+    /// Like `run`, with the choices of a schedule if there is one.
     pub(crate) fn run_with(&self, seed: u64, schedule: Option<&Schedule>) -> Result<Outcome, LaunchError> {
         Ok(self.execute(seed, schedule, self.command(seed))?.outcome)
     }
 
-    /// Runs each seed once, in so many processes at a time; `finished` hears of each as it ends.
+    /// Runs each seed once, in parallel processes. `finished` is called as each ends.
     ///
     /// # Errors
-    /// Where no process can be started. A run that crashes is an [`Outcome`] with a failure.
+    /// If no process can be started. A run that crashes is an [`Outcome`] with a failure.
     pub fn run_all(
         &self,
         seeds: Range<u64>,
@@ -364,7 +364,7 @@ impl Engine {
                             return;
                         }
                         match self.run(seed) {
-                            // Nobody listens any more only where another process could not be started.
+                            // The receiver is only gone if another process could not be started.
                             Ok(outcome) => drop(told.send(outcome)),
                             Err(error) => {
                                 let mut first = unstarted.lock().unwrap_or_else(PoisonError::into_inner);
@@ -384,11 +384,10 @@ impl Engine {
         }
     }
 
-    /// Runs a seed, with its own choices or those of a schedule, and tells what happened and which
-    /// choices were made. `history` becomes what clients asked and were told.
+    /// Runs a seed, with its own choices or a schedule's, and returns its events and choices. The client history is written to `history`.
     ///
     /// # Errors
-    /// Where no process can be started.
+    /// If no process can be started.
     pub fn tell(
         &self,
         seed: u64,

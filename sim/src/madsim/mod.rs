@@ -1,15 +1,13 @@
 //! The engine that runs the whole program: driver loop, log writer, gRPC services and streams.
 //!
-//! Nodes and clients are those of the product, byte for byte: protobuf, HTTP/2, TLS. Only tokio's
-//! tasks and timers are replaced, by `madsim`'s, and under the product's `runtime` module the
-//! clocks, disks and network of `inside`. Such a build needs `--cfg madsim` for every crate, so it
-//! is a program of its own (`kotoba-sim-madsim`) in a target directory of its own: [`launch`] has
-//! cargo build it and starts it once for each seed, because what one run leaves behind in a process
-//! would make the next one differ.
+//! Nodes and clients are the production code, including protobuf, HTTP/2 and TLS. `madsim` replaces tokio's tasks and timers, and `inside`
+//! provides the clocks, disks and network under the `runtime` module. That needs `--cfg madsim` for every crate, so it is a separate
+//! program (`kotoba-sim-madsim`) with its own target directory. [`launch`] builds it and starts one process for each seed, because a run's
+//! leftover state would change the next.
 
 #[cfg(madsim)]
 pub mod inside;
-/// What of it needs no simulator, tested in every build.
+/// The parts that need no simulator, which are tested in every build.
 #[cfg(all(test, not(madsim)))]
 #[path = "inside"]
 #[allow(dead_code, reason = "the rest of it uses what is left")]

@@ -1,5 +1,4 @@
-//! What a run of one seed came to, as the process that ran it tells. The world's runs are counted in the
-//! same form.
+//! The outcome of one seed, as its process reports it. The fast engine's runs use the same form.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +9,16 @@ use crate::{
     choice::Schedule,
 };
 
-/// What a run of one seed came to.
+/// The outcome of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// What does not hold, where something does not.
+    /// The failed check, if any.
     pub failure: Option<Failure>,
-    /// Simulated time, faults, healing and checks together.
+    /// Simulated time, including faults, healing and checks.
     pub simulated_seconds: f64,
-    /// Time of the processor.
+    /// CPU time.
     pub cpu_seconds: f64,
     /// Messages, answers and faults in the trace.
     pub events: u64,
@@ -27,15 +26,15 @@ pub struct Outcome {
     pub trace: String,
     /// How often each class of faults struck.
     pub faults: BTreeMap<String, u64>,
-    /// How often each situation was met.
+    /// How often each situation occurred.
     pub situations: BTreeMap<String, u64>,
-    /// The choices that were made and are not calm, where somebody asked for them.
+    /// The non-calm choices, if they were requested.
     #[serde(default, skip_serializing_if = "Schedule::is_calm")]
     pub choices: Schedule,
 }
 
 impl Outcome {
-    /// That of a run that came to nothing.
+    /// An empty outcome.
     #[must_use]
     pub fn blank(seed: u64) -> Self {
         Self {
@@ -55,9 +54,9 @@ impl Outcome {
 /// A property that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// Which.
+    /// The failed check.
     pub check: String,
-    /// What was seen.
+    /// A description of the failure.
     pub message: String,
 }
 
@@ -75,7 +74,7 @@ impl Failure {
     }
 }
 
-/// Situations, each with a number of runs without transactions that meet it at least three times on average.
+/// Situations, each with a number of runs without transactions that reach it at least three times on average.
 pub const EXPECTED: [(&str, u64); 28] = [
     ("answers-lost", 50),
     ("clock-jumps", 50),

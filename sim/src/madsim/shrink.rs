@@ -1,10 +1,8 @@
-//! Making a failing run of the whole program small.
+//! Shrinks a failing run of the whole program.
 //!
-//! A run takes up to a second, so what is cut is coarse: whole faults with all that belongs to them, all
-//! that one client asks, all choices of a kind that are made on the way. First half of them, then
-//! quarters, down to single ones, until nothing more can go or the runs are used up. What is left is
-//! a seed and its choices; the rest of the run's luck is the seed's, and shifts with every cut, so
-//! that a failure which needs much of it stays large.
+//! A run takes up to a second, so cuts are coarse: a whole fault, all requests of a client, or all choices of a topic. It removes halves,
+//! then quarters, down to single parts, until nothing can be removed or the run budget is spent. The result is a seed and a schedule. The
+//! seed's remaining randomness shifts with every cut, so a timing-dependent failure stays large.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +10,7 @@ use kotoba_base::InsertAll as _;
 
 use crate::choice::{Choice, Pace, Schedule, Topic};
 
-/// What came of trying choices.
+/// The result of one candidate run.
 #[derive(Clone, Debug)]
 pub struct Attempt {
     /// The check that failed, if one did.
@@ -34,7 +32,7 @@ enum Part {
 
 fn part_of(Choice { point, .. }: &Choice) -> Option<Part> {
     match point.topic {
-        // What was drawn by its numbers would mean something else, and so would what comes later.
+        // Removing these would change the meaning of other choices.
         Topic::Profile | Topic::FaultTime | Topic::ClientTime => None,
         topic => Some(match topic.pace() {
             Pace::Faults => Part::Fault(point.turn),
@@ -54,8 +52,7 @@ fn parts_of(schedule: &Schedule) -> BTreeSet<Part> {
     schedule.choices.iter().filter_map(part_of).insert_all()
 }
 
-/// Makes choices fewer that fail `check`, in at most `runs` runs. Returns them and how many runs it
-/// took.
+/// Shrinks a schedule that fails `check`, in at most `runs` runs. Returns the result and the number of runs.
 ///
 /// # Errors
 /// Those of `run`.
@@ -71,7 +68,7 @@ pub fn shrink<E>(
         let parts: Vec<Part> = parts_of(&best).into_iter().collect();
         let size = parts.len().div_ceil(pieces).max(1);
         let mut smaller = false;
-        // What comes late matters least for how the run got there.
+        // Late choices are the least likely to matter.
         for piece in parts.rchunks(size) {
             if spent >= runs {
                 return Ok((best, spent));
@@ -106,7 +103,7 @@ mod tests {
         Choice { point: Point { topic, of, turn }, nth: 0, number: 1 }
     }
 
-    /// Fails where the third and the ninth fault happen while the second client asks.
+    /// Fails if the third and the ninth fault happen while the second client is active.
     fn fails(schedule: &Schedule) -> Attempt {
         let has = |topic, of, turn| schedule.choices.contains(&choice(topic, of, turn));
         let fails = has(Topic::Fault, 0, 3) && has(Topic::Fault, 0, 9) && has(Topic::Asks, 2, 5);

@@ -1,42 +1,41 @@
-//! Kinds of trouble that come together.
+//! Fault themes: correlated settings of a profile.
 //!
-//! What is drawn one by one rarely fits together: a lost acknowledgement matters where windows are
-//! small *and* logs are purged at once *and* the leader stays. Three of five runs are therefore about
-//! one kind of trouble, which sets what belongs to it; everything else stays as it was drawn.
+//! Independently drawn settings rarely combine well: a lost acknowledgement only matters if windows are small *and* logs are purged at once
+//! *and* the leader stays. So three in five runs have a theme, which overrides its own settings and leaves the rest as drawn.
 
 use std::time::Duration;
 
 use super::Profile;
 
-/// So many runs are without one for as many as there are of all.
+/// The weight of having no theme.
 const WITHOUT: usize = 8;
 
-/// A kind of trouble.
+/// A fault theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// Leaders are deposed while they are well, and asked by clients before they know.
+    /// Healthy leaders are deposed, and get client requests before they notice.
     Depositions,
     /// Acknowledgements are lost, windows are full, logs are purged at once.
     LostAnswers,
-    /// Crashes and cuts right behind votes and elections.
+    /// Crashes and partitions right after votes and elections.
     Elections,
     /// Damaged and lost disks, several at a time, and restarts that have to find it.
     Damage,
-    /// Many short lives on slow disks, whose completions come when another one has begun.
+    /// Frequent restarts on slow disks, whose completions arrive in a later incarnation.
     EarlierLives,
-    /// Members come and go, changed by operators who do not wait.
+    /// Membership changes by operators who do not wait.
     Members,
     /// Flushes fail, disks are full or stall.
     FailingDisks,
-    /// The state is sent instead of the log, in small pieces that come late and twice.
+    /// Followers catch up by snapshots, in small chunks that are delayed and duplicated.
     Snapshots,
-    /// Leadership is handed over again and again, by messages that may come when nobody wants it any more.
+    /// Repeated leadership transfers, whose messages may arrive after the transfer was abandoned.
     Transfers,
-    /// Leaders read by lease, on clocks that differ much, while their followers are told that they are gone.
+    /// Lease reads under large clock drift, while followers are falsely told that their leader is gone.
     Leases,
-    /// Messages overtake each other while connections close and clients ask for much at once.
+    /// Reordered messages, closing connections and bursts of requests.
     Connections,
-    /// What is in entries is spoilt on most disks, and others have forgotten it.
+    /// Payloads are corrupted on most disks, and the other replicas have compacted them.
     Spoilt,
 }
 
@@ -56,10 +55,10 @@ impl Trouble {
         Self::Spoilt,
     ];
 
-    /// How often it comes, compared with others.
+    /// The theme's relative frequency.
     const fn weight(self) -> usize {
         match self {
-            // What they show takes several of their faults to come together.
+            // The bugs of these themes need several faults to coincide.
             Self::Damage => 4,
             Self::Snapshots | Self::Leases | Self::Spoilt => 2,
             Self::Depositions
@@ -80,7 +79,7 @@ impl Trouble {
         usize::try_from(drawn).ok()?.checked_sub(1).map(|at| Self::ALL[at])
     }
 
-    /// Sets what belongs to this trouble.
+    /// Applies the theme's settings to a profile.
     pub(super) fn shape(self, profile: &mut Profile, pick: &mut impl FnMut(&[u64]) -> u64) {
         let millis = Duration::from_millis;
         let mut few = |list: &[u64]| u32::try_from(pick(list)).expect("numbers of the lists are small");
@@ -152,7 +151,7 @@ impl Trouble {
             Self::Transfers => {
                 profile.think = millis(40);
                 profile.disk.latency = Duration::from_micros(300);
-                // Later than the leader waits.
+                // Longer than the leader's timeout.
                 profile.network.late = (300, millis(2_000));
                 profile.network.replay = few(&[0, 50]);
                 stay_in_office(profile);
@@ -197,7 +196,7 @@ impl Trouble {
     }
 }
 
-/// A leader stays as long as nothing is done to it by this kind of trouble.
+/// Keeps leaders stable, except for the theme's own faults.
 fn stay_in_office(profile: &mut Profile) {
     let process = &mut profile.process;
     (process.outages, process.pauses, process.wipes) = (0, 0, 0);

@@ -1,4 +1,4 @@
-//! What the page shows, bounded, as the arrays its script reads. Times are microseconds.
+//! Collects a bounded amount of data for the report, as the arrays that its script reads. Times are in microseconds.
 
 use serde::Serialize;
 
@@ -9,14 +9,14 @@ use crate::{
     world::World,
 };
 
-/// Messages on a page.
+/// The maximum number of messages on a page.
 const MESSAGES_MAX: usize = 24_000;
 /// Of them, votes and snapshots; lost ones; and any that arrive shortly before the end.
 const IMPORTANT_MAX: usize = 9_000;
 const LOST_MAX: usize = 4_000;
 const NEAR_MAX: usize = 5_000;
 const NEAR_NANOS: TrueTime = 2_000_000_000;
-/// Messages that are told in words.
+/// The maximum number of messages with a description.
 const WORDED_MAX: usize = 5_000;
 const OPERATIONS_MAX: usize = 8_000;
 const ROLES_MAX: usize = 12_000;
@@ -45,17 +45,17 @@ pub(super) struct Data {
     /// How long a client waits at most.
     patience: u64,
     phases: Vec<(u64, String)>,
-    /// For each host, from when on it is down (0), up (1), or stands still (2).
+    /// Each host's state changes, with their times: down (0), up (1) or paused (2).
     states: Vec<Vec<(u64, u8)>>,
-    /// From when on which host, group, role, term.
+    /// Role changes: time, host, group, role, term.
     roles: Vec<(u64, u32, u32, u8, u64)>,
     /// From, until, one host, the other, cut (1) or clogged (2).
     links: Vec<(u64, u64, u32, u32, u8)>,
-    /// When, which host (-1: none), what kind, words.
+    /// Time, host (-1: none), kind, text.
     marks: Vec<(u64, i32, &'static str, String)>,
     messages: Vec<Message>,
     operations: Vec<Operation>,
-    /// What did not fit, in words.
+    /// Descriptions of what was omitted.
     #[serde(skip)]
     pub(super) omitted: Vec<String>,
 }
@@ -65,7 +65,7 @@ pub(super) const fn micros(at: TrueTime) -> u64 {
 }
 
 impl Data {
-    /// What a run shows that ended, with this violation if one.
+    /// Collects the data of a finished run, with its violation if any.
     pub(super) fn of<M: StateMachine>(world: &World<M>, violation: Option<(String, String)>) -> Self {
         let lines = world.trace().lines();
         let end = micros(world.now());
@@ -93,7 +93,7 @@ impl Data {
         data
     }
 
-    /// Thins a list evenly, and keeps account of it.
+    /// Samples a list evenly, and records what was omitted.
     fn bounded<T>(&mut self, what: &str, list: Vec<T>, most: usize) -> Vec<T> {
         let all = list.len();
         let kept = thinned(list, most);
@@ -151,7 +151,7 @@ pub(super) fn thinned<T>(list: Vec<T>, most: usize) -> Vec<T> {
     list.into_iter().enumerate().filter(|(place, _)| keep(*place)).map(|(_, item)| item).collect()
 }
 
-/// A text of so many characters at most.
+/// Truncates a text to `most` characters.
 pub(super) fn shortened(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! The page around the picture.
+//! Renders the report's HTML.
 
 use std::fmt::Write as _;
 
@@ -19,13 +19,13 @@ const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// Events told beside the picture.
+/// The maximum number of events listed beside the timeline.
 const STORY_MAX: usize = 70;
 /// The last lines of all, heartbeats among them.
 const LAST_IN_FULL: usize = 16;
-/// Choices told in words.
+/// The maximum number of choices described.
 const SCHEDULE_MAX: usize = 400;
-/// Characters of an event told beside the picture, and of the violation.
+/// The maximum length of a listed event, and of the violation.
 const WORDS_MAX: usize = 400;
 const MESSAGE_MAX: usize = 4_000;
 
@@ -36,7 +36,7 @@ pub fn page<M: StateMachine>(heading: &Heading, world: &World<M>, outcome: &Outc
     let violation = violation.map(|found| (found.check.to_string(), shortened(&found.message, MESSAGE_MAX)));
     let data = Data::of(world, violation);
     let json = serde_json::to_string(&data).expect("reports are plain data");
-    // Data may hold what ends a script.
+    // The data could contain `</script>`.
     let json = json.replace('<', "\\u003c");
     let parts = [
         ("@TITLE@", escaped(&format!("{} ({})", heading.title, heading.machine))),
@@ -49,7 +49,7 @@ pub fn page<M: StateMachine>(heading: &Heading, world: &World<M>, outcome: &Outc
     ];
     let mut page = String::new();
     let mut rest = PAGE;
-    // In the order of the page, so that no part is looked at for names.
+    // Substitute in page order, so that inserted text is never searched for placeholders.
     for (name, part) in parts {
         let (before, after) = rest.split_once(name).expect("the page names its parts in this order");
         page.push_str(before);
@@ -119,7 +119,7 @@ fn header<M: StateMachine>(heading: &Heading, world: &World<M>, outcome: &Outcom
     html
 }
 
-/// What happened last, in words.
+/// The list of the last events.
 fn story(lines: &[Line], data: &Data) -> String {
     let told = last_told(lines);
     let title = if data.check.is_some() { "Before it failed" } else { "What happened last" };
@@ -159,7 +159,7 @@ fn story(lines: &[Line], data: &Data) -> String {
     html
 }
 
-/// The last events, the violation behind all others of its moment.
+/// The last events, with the violation after all others of the same time.
 fn last_told(lines: &[Line]) -> Vec<&Line> {
     let late = lines.len().saturating_sub(LAST_IN_FULL);
     let told = lines
@@ -223,7 +223,7 @@ fn footer<M: StateMachine>(heading: &Heading, world: &World<M>, outcome: &Outcom
     html
 }
 
-/// Every setting, with those of the calmest run told apart.
+/// Every setting, with those of the calmest run marked.
 fn profile(profile: &Profile) -> String {
     let calm = format!("{:#?}", Profile::draw(&mut Chooser::calm(), Scale::Drawn));
     let own = format!("{profile:#?}");

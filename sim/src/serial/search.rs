@@ -8,7 +8,7 @@ pub(crate) const VECTOR: Name = "v";
 pub(crate) const TEXT: Name = "text";
 /// More than any graph has.
 pub(crate) const ALL: usize = 999;
-/// A score is compared to so many parts of one.
+/// A score is compared to this many parts of one.
 const SCORE_PARTS: f64 = 100_000.0;
 /// BM25's parameters.
 const K1: f64 = 1.2;

@@ -21,7 +21,7 @@ use crate::{
     trace::Trace,
 };
 
-/// The situations that 200 seeds must meet.
+/// The situations that 200 seeds must reach.
 pub(crate) const EXPECTED: [Situation; 13] = [
     Situation::WriteAnswered,
     Situation::ReadAnswered,

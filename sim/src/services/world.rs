@@ -61,7 +61,7 @@ pub(super) struct Process<W: ServiceWorkload> {
     pub(super) storage: Storage<MemDisk>,
     began: TrueTime,
     wake: Option<TrueTime>,
-    /// A flush or the power is to fail, or it shuts down.
+    /// A flush failure, a power loss or a shutdown is pending.
     pub(super) is_doomed: bool,
     /// The groups that it has tried to add.
     pub(super) tried: BTreeSet<GroupId>,

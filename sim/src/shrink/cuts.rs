@@ -1,4 +1,4 @@
-//! What is tried to go together.
+//! The sets of choices that the shrinker tries to remove together.
 
 use std::{
     cmp::Reverse,
@@ -20,7 +20,7 @@ pub(super) fn places(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
     let place = |choice: &Choice| (choice.point.topic, choice.point.of);
     let by_topic = group(choices, |choice| (choice.point.topic != Topic::Profile).then(|| place(choice)));
     let mut cuts = largest_first(by_topic);
-    // All that is about one client.
+    // All choices of one client.
     let client = |choice: &Choice| (choice.point.topic.pace() == Pace::Clients).then_some(choice.point.of);
     cuts.extend(largest_first(group(choices, client)));
     cuts
@@ -28,7 +28,7 @@ pub(super) fn places(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
 
 /// All that belongs to one fault, or to one turn of a client; the last ones first.
 pub(super) fn turns(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
-    // When it happens stays: what happens later hangs on that.
+    // Keep the turn's timing, which later events depend on.
     let is_time = |choice: &Choice| matches!(choice.point.topic, Topic::FaultTime | Topic::ClientTime);
     let turn = |choice: &Choice| match choice.point.topic.pace() {
         _ if is_time(choice) => None,
@@ -40,10 +40,10 @@ pub(super) fn turns(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
     if turns.len() > TURNS_MAX { Vec::new() } else { turns.into_values().rev().collect() }
 }
 
-/// With more turns than this, pieces are the better way.
+/// With more turns than this, cutting pieces works better.
 const TURNS_MAX: usize = 200;
 
-/// The lesser half of the numbers of a topic: of delays, those that hardly are any.
+/// The smaller half of a topic's values, such as negligible delays.
 pub(super) fn lesser_halves(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
     let mut cuts = Vec::new();
     for topic in Topic::ALL {
@@ -63,8 +63,7 @@ pub(super) fn lesser_halves(choices: &[Choice]) -> Vec<BTreeSet<Key>> {
 
 const HALVED_MIN: usize = 32;
 
-/// This many pieces of about the same size; the last ones first: what comes late matters least for
-/// how the run got there.
+/// Splits the choices into pieces of about equal size, the last first, since late choices are the least likely to matter.
 pub(super) fn pieces(choices: &[Choice], pieces: usize) -> Vec<BTreeSet<Key>> {
     let size = choices.len().div_ceil(pieces.max(1)).max(1);
     choices.rchunks(size).map(|piece| piece.iter().map(key).insert_all()).collect()

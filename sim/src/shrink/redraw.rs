@@ -1,4 +1,4 @@
-//! Drawing a run again: the same profile, the same kinds of choices, other luck.
+//! Redraws a run with the same profile and topics, but other random values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,7 @@ use kotoba_base::InsertAll as _;
 
 use crate::choice::{Choice, Pace, Point, Seeded, Source, Topic};
 
-/// The choices that are made once are those of another run; those of its topics are drawn; the rest
-/// is calm.
+/// A source that copies another run's one-time choices, redraws its other topics, and is calm elsewhere.
 #[derive(Clone, Debug)]
 pub struct Redraw {
     once: BTreeMap<(Point, u32), u64>,
@@ -36,7 +35,7 @@ impl Redraw {
         }
     }
 
-    /// The same without some of that, in `permille` of a thousand cases: what is decided once, and topics, are calm.
+    /// Makes each one-time choice and each topic calm with a chance of `permille`.
     #[must_use]
     pub fn without(mut self, permille: u64) -> Self {
         let Self { once, topics, luck, .. } = &mut self;

@@ -1,8 +1,7 @@
-//! Times in few choices.
+//! Expresses event times in few choices.
 //!
-//! A client wakes when the waits before it are over, so a question asked late in a run hangs on a
-//! long chain of waits, each a choice, though nothing happened in between; and so do faults. The
-//! same moment is reached by calm waits and one that makes up for the difference.
+//! A client wakes after the sum of its earlier waits, so a late request depends on a long chain of choices even if nothing happened in
+//! between. The same holds for faults. Calm waits plus one correction reach the same time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,11 +22,10 @@ pub struct Waits {
     pub fault_every: Duration,
 }
 
-/// What was decided in each turn besides times, and when.
+/// Each turn's time, and its choices other than waits.
 type Turns = BTreeMap<u32, (TrueTime, Vec<Choice>)>;
 
-/// The same choices, each as near to when it was made as its kind allows, with as few choices about
-/// times as that takes.
+/// The same choices, each as near to its original time as its topic allows, with the fewest timing choices.
 pub(super) fn retimed(noted: &[Noted], waits: Waits) -> Vec<Choice> {
     let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX).max(2);
     let mut choices: Vec<Choice> = Vec::new();
@@ -37,7 +35,7 @@ pub(super) fn retimed(noted: &[Noted], waits: Waits) -> Vec<Choice> {
         let whose = match point.topic.pace() {
             Pace::Clients => (true, point.of),
             Pace::Faults if point.turn > 0 => (false, 0),
-            // What clocks are like is said before any fault.
+            // Clock settings are drawn before any fault.
             Pace::Once | Pace::Moments | Pace::Faults => {
                 choices.push(*choice);
                 continue;
@@ -68,7 +66,7 @@ pub(super) fn retimed(noted: &[Noted], waits: Waits) -> Vec<Choice> {
     choices
 }
 
-/// Waits of a client that take this long together. Returns how many.
+/// Adds client waits that sum to `gap`. Returns their number.
 fn client_waits(choices: &mut Vec<Choice>, (of, turn): (u32, u32), gap: TrueTime, think: TrueTime) -> u32 {
     let calm = (gap - 1) / think;
     let rest = gap - calm * think;
@@ -81,7 +79,7 @@ fn client_waits(choices: &mut Vec<Choice>, (of, turn): (u32, u32), gap: TrueTime
     u32::try_from(calm + 1).unwrap_or(u32::MAX)
 }
 
-/// Waits between faults that take this long together, or nearly. Returns how many.
+/// Adds waits between faults that sum to about `gap`. Returns their number.
 fn fault_waits(choices: &mut Vec<Choice>, turn: u32, gap: TrueTime, every: TrueTime) -> u32 {
     let calm = 1 + every / 2;
     let count = (gap / calm).max(1);

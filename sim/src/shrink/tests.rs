@@ -33,8 +33,7 @@ fn story(source: Box<dyn Source>, fails: impl Fn(&[(u64, Topic, u64)]) -> Option
     Attempt { check, choices: notes.timed(), waits: Waits::default(), events: seen.len() as u64, at: now }
 }
 
-/// Fails after a fault of at least 10 in turn 12 or later, then another of at least 3, with 5
-/// questions between them.
+/// Fails after a fault of at least 10 in turn 12 or later, then another of at least 3, with 5 requests between them.
 fn needs_two_faults(seen: &[(u64, Topic, u64)]) -> Option<Check> {
     let first =
         seen.iter().position(|&(turn, topic, number)| topic == Topic::Fault && turn >= 12 && number >= 10)?;
@@ -58,7 +57,7 @@ fn what_is_not_needed_goes_and_what_is_stays() {
         let run = |source, _| story(source, needs_two_faults);
         let shrunk = shrink(&schedule, Check::LogMatching, EFFORT, &run);
         assert!(schedule.choices.len() > 50, "seed {seed}: {} choices", schedule.choices.len());
-        // Two faults and five questions; where those are asked at once, that many hosts.
+        // Two faults and five requests, plus a host for each if they are sent at once.
         let left = &shrunk.schedule.choices;
         assert!((7..=8).contains(&left.len()), "seed {seed}: {left:?}");
         let of = |topic| left.iter().filter(move |choice| choice.point.topic == topic);

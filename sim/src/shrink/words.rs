@@ -1,4 +1,4 @@
-//! A schedule to be read: a line for each choice, and behind those of a moment what came of them.
+//! Describes a schedule: a line for each choice, followed by the events that resulted at that time.
 
 use crate::{
     choice::{Choice, Chooser, Recorded, Schedule, Topic},
@@ -30,7 +30,7 @@ pub fn in_words(noted: &[(TrueTime, Choice)], lines: &[Line], hosts: usize) -> V
 
 fn is_telling(line: &Line) -> bool {
     match line.kind {
-        // What is asked for, and no answers.
+        // Show requests, but not replies.
         Kind::Client => line.host.is_none(),
         Kind::Process | Kind::Fault | Kind::Disk | Kind::Members | Kind::Phase | Kind::Violation => true,
         Kind::Message | Kind::Lost | Kind::Link | Kind::Role | Kind::Commit | Kind::Snapshot => false,
@@ -94,7 +94,7 @@ fn choice_in_words(choice: &Choice, hosts: u32) -> String {
     }
 }
 
-/// What is different from the calmest run there is.
+/// Describes how a choice departs from the calmest profile.
 fn profile_in_words(choice: &Choice) -> String {
     let draw = |choices| {
         let mut chooser = Chooser::new(Recorded::new(&Schedule { choices }));

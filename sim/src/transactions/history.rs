@@ -159,7 +159,7 @@ pub(crate) enum Observation {
     Generation(Generation),
 }
 
-/// A leader's promise that every write below `timestamp` has an intent or a version at `index`.
+/// A leader's guarantee that every write below `timestamp` has an intent or a version at `index`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Admission {
     pub(crate) partition: usize,

@@ -61,7 +61,7 @@ use crate::{
     trace::Trace,
 };
 
-/// The situations that runs must meet, and within how many seeds.
+/// The situations that runs must reach, and within how many seeds.
 pub(crate) const EXPECTED: [(Situation, u64); 18] = [
     (Situation::Elected, 20),
     (Situation::Repeated, 20),

@@ -1,17 +1,16 @@
-//! What will happen, in the order of true time; what is due at the same moment, in the order it was
-//! planned.
+//! The event queue, ordered by simulated time and then by insertion.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
 use crate::history::TrueTime;
 
-/// Bits of a slot's number: more events than they count are never to come.
+/// The bits of a slot number, which bound the number of pending events.
 const SLOT_BITS: u32 = 24;
 
-/// Events to come.
+/// The pending events.
 #[derive(Clone, Debug)]
 pub(crate) struct Agenda<E> {
-    /// Time, order of planning, and the event's slot: one number, because these are compared all the time.
+    /// Time, insertion order and slot, packed into one integer for fast comparison.
     due: BinaryHeap<Reverse<u128>>,
     slots: Vec<Option<E>>,
     free: Vec<usize>,
@@ -25,7 +24,7 @@ impl<E> Default for Agenda<E> {
 }
 
 impl<E> Agenda<E> {
-    /// Plans an event.
+    /// Schedules an event.
     pub(crate) fn plan(&mut self, at: TrueTime, event: E) {
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -56,7 +55,7 @@ impl<E> Agenda<E> {
         Some((at, event))
     }
 
-    /// Events to come.
+    /// The number of pending events.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.due.len()

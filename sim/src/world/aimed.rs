@@ -1,5 +1,5 @@
-//! Faults aimed at moments in which much hangs on them: inside a write that holds a term and its entries or begins a
-//! segment, within what voters promised their leader, ahead of an answer that is on its way.
+//! Targeted faults at critical points: during a write that holds a term and its entries or starts a segment, within a lease promise, and
+//! ahead of a reply in flight.
 
 use kotoba_db_cluster::{
     host::engine::Content,
@@ -15,15 +15,15 @@ use crate::{
     choice::Topic, faults, history::TrueTime, machine::StateMachine, situations::Situation, trace::Kind,
 };
 
-/// Nobody asks for anything for so long when the leader of a hibernating group is lost.
+/// How long clients stay idle after the leader of a hibernating group is lost.
 const QUIET_NANOS: TrueTime = 5_000_000_000;
-/// Chance that an acknowledgement of what was lost arrives once more.
+/// Chance that the acknowledgement of lost entries is delivered again.
 const REPEATED: u32 = 700;
 /// Voters that are restarted together are back within this time of each other.
 const BACK_WITHIN: TrueTime = 10_000_000;
 
 impl<M: StateMachine> World<M> {
-    /// A write was begun that takes so long: the process may be killed inside it.
+    /// May kill the process during a write that has just begun and lasts `took`.
     pub(super) fn maybe_tear(&mut self, at: usize, took: TrueTime) {
         let (chance, host) = (self.profile.process.torn_writes, &self.hosts[at]);
         let Some(process) = host.process.as_ref().filter(|_| chance > 0) else { return };
@@ -40,7 +40,7 @@ impl<M: StateMachine> World<M> {
         self.agenda.plan(self.now + wait, Event::Kill { host: at, life });
     }
 
-    /// The voters of a leader that is deposed restart at once, within what they promised it, and stand.
+    /// Restarts a deposed leader's voters within their lease promises, and makes them campaign.
     pub(super) fn break_promises(&mut self, group: GroupId, leader: usize) {
         let by_promises = self.profile.clock.lease.is_some_and(|terms| terms.kind == LeaseKind::Promises);
         let chance = if by_promises { self.profile.process.broken_promises } else { 0 };
@@ -58,7 +58,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A leader has announced a silence. Its node may end now, and nobody asks for anything that would tell.
+    /// May take down a leader that has announced hibernation, with clients idle so that no request reveals it.
     pub(super) fn maybe_end_silently(&mut self, at: usize) {
         let host = &self.hosts[at];
         let chance = if self.now < self.quiet_until { 0 } else { self.profile.process.silent_ends };
@@ -70,9 +70,9 @@ impl<M: StateMachine> World<M> {
         self.agenda.plan(self.now + wait, Event::End { host: at, life: host.life });
     }
 
-    /// A node ends, mostly with its disk.
+    /// Takes a node down, usually with its disk.
     pub(super) fn end(&mut self, at: usize) {
-        // It was to happen before those that live on were left alone.
+        // The fault was scheduled before the fault phase ended.
         if self.calm {
             return;
         }
@@ -85,7 +85,7 @@ impl<M: StateMachine> World<M> {
         self.wipe(at);
     }
 
-    /// A refusal is on its way: it may arrive behind the news that its connection was closed. Returns how much later.
+    /// May delay a rejection until after its connection is reported as closed. Returns the delay.
     pub(super) fn close_ahead(&mut self, (from, to): (usize, usize), packet: &Packet) -> TrueTime {
         let link = self.network.number(from, to);
         let chance = if packet.refuses() { self.profile.network.closings } else { 0 };
@@ -103,8 +103,7 @@ impl<M: StateMachine> World<M> {
         later
     }
 
-    /// A leader has handled an answer of a follower. Where that told it of a loss, the last acknowledgement from before
-    /// arrives once more.
+    /// If the reply that a leader just handled revealed a loss, redelivers the follower's last earlier acknowledgement.
     pub(super) fn repeat_if_lost(
         &mut self,
         (from, to): (usize, usize),
@@ -133,8 +132,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// The answers of a follower are lost for so long, and the windows of its leader are full: their connection may be
-    /// reported as closed, again and again.
+    /// May repeatedly report a connection as closed, while the follower's replies are lost and the leader's windows are full.
     pub(super) fn close_under_load(&mut self, (from, to): (usize, usize), length: TrueTime) {
         let link = self.network.number(from, to);
         if !self.choices.chance(Topic::Closed, link, self.profile.network.closings) {
@@ -149,10 +147,10 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// How many changes the disk makes for these writes, and what a process dies in that is killed inside them.
+/// The number of disk operations for these writes, and the situation to count if the process is killed during them.
 pub(super) fn changes_in(writer: &WalWriter<MemDisk>, writes: &[GroupWrite]) -> (u64, Option<Situation>) {
     let mut whole = writer.clone();
-    // One that is full or failed before makes few.
+    // A disk that is full or has failed performs few operations.
     let _refused = whole.write(writes);
     let situation = if whole.tail().0 == writer.tail().0 {
         is_term_with_entries(writes).then_some(Situation::TornTerm)

@@ -53,7 +53,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A state is durable: the log may forget most of what it holds the effect of.
+    /// Handles a durable state: the log may now drop most of the entries that it includes.
     pub(super) fn flushed(&mut self, at: usize, group: GroupId) {
         // An installation may have taken its place.
         let hosted = self.process(at).groups.get_mut(&group);
@@ -102,7 +102,7 @@ impl<M: StateMachine> World<M> {
         });
     }
 
-    /// The core is told of a snapshot that it may send.
+    /// Tells the core of a snapshot that it may send.
     pub(super) fn note_built(&mut self, at: usize, group: Option<GroupId>, built: Option<BuiltSnapshot>) {
         let group = group.expect("snapshots belong to groups");
         if let Some(built) = built {

@@ -1,4 +1,4 @@
-//! When the beliefs of a process are compared with the disks. Audits draw no choices, so they change no run.
+//! Decides when a process's idea of what is durable is compared with the disks. Audits draw no choices, so they change no run.
 
 use kotoba_db_cluster::{
     raft::{GroupId, Position, ReplicaId},

@@ -1,4 +1,4 @@
-//! Clients: they ask, wait, ask again elsewhere, and give up.
+//! Simulated clients, with timeouts, retries on other hosts, and a limit on attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,30 +18,30 @@ use crate::{
 
 /// How long a request or an answer travels.
 const TRAVEL_NANOS: u64 = 300_000;
-/// Ways of clients are numbered from here: no link between hosts has such a number.
+/// The first link number for clients, above those of all links between hosts.
 pub(crate) const FIRST_WAY: u32 = 1_000;
-/// How long a client that was sent away waits before it asks elsewhere: so much longer with each time.
+/// The linear backoff step of a redirected client.
 const RETRY_NANOS: u64 = 30_000_000;
 
 /// All clients.
 #[derive(Clone, Debug)]
 pub(crate) struct Clients<M: StateMachine> {
     clients: Vec<Client<M>>,
-    /// Operations begun by all of them.
+    /// The number of operations that all clients have begun.
     serials: u64,
     pub(crate) history: History<M::Operation, M::Answer>,
     /// Whether new operations are begun.
     pub(crate) open: bool,
     /// Payloads that ask for another operation under an id that was used.
     pub(crate) reused: BTreeSet<Bytes>,
-    /// What was answered of what was asked since a core was left alone.
+    /// The answers to requests made since the core became fault-free.
     pub(crate) liveness: Liveness,
 }
 
 #[derive(Clone, Debug)]
 struct Client<M: StateMachine> {
     asking: BTreeMap<u64, Asking<M>>,
-    /// The last write that was answered, by its place in the history.
+    /// The history position of the last answered write.
     written: Option<usize>,
     /// The host that answered last.
     favourite: BTreeMap<GroupId, usize>,
@@ -53,9 +53,9 @@ struct Asking<M: StateMachine> {
     group: GroupId,
     operation: M::Operation,
     attempt: u32,
-    /// Its place in the history.
+    /// Its position in the history.
     place: usize,
-    /// What was known when it began.
+    /// The highest index that any client had been told when it began.
     after: Index,
 }
 
@@ -77,14 +77,14 @@ impl<M: StateMachine> Clients<M> {
         self.clients[asker.client as usize].asking.contains_key(&asker.serial)
     }
 
-    /// Whether nobody waits for an answer.
+    /// Whether no request is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.clients.iter().all(|client| client.asking.is_empty())
     }
 }
 
 impl<M: StateMachine> World<M> {
-    /// A client may begin something.
+    /// Lets a client start an operation.
     pub(super) fn wake(&mut self, client: u32) {
         let (wait, asks) = workload::wake(&mut self.choices, client, nanos(self.profile.think));
         self.agenda.plan(self.now + wait, Event::Wake { client });
@@ -100,7 +100,7 @@ impl<M: StateMachine> World<M> {
             self.clients.serials += 1;
             let serial = self.clients.serials;
             let operation = M::draw(self.insist.as_mut().unwrap_or(&mut self.choices), client, serial);
-            // Who insists asks every group, also where the machine has but one key.
+            // The final phases must reach every group, even if the machine has only one key.
             let spread = if self.insist.is_some() { serial } else { M::key(&operation) };
             let groups = u64::from(self.profile.groups);
             let group = GroupId(u32::try_from(spread % groups).expect("few groups") + 1);
@@ -126,7 +126,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A client uses the id of its last write for another operation: a bug of its own.
+    /// May simulate a buggy client, which reuses the id of its last write for another operation.
     fn maybe_reuse(&mut self, client: u32) {
         if M::refuses_reuse(None).is_none()
             || !self.choices.chance(Topic::Client, client, self.profile.reused_ids)
@@ -225,7 +225,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A host answers; `None` sends the client away.
+    /// Sends a host's reply. `None` tells the client to try another host.
     pub(super) fn reply(&mut self, at: usize, asker: Asker, answer: Option<(Index, M::Answer)>) {
         if self.choices.chance(Topic::Message, way_to(asker.client), self.profile.network.loss) {
             return;
@@ -275,7 +275,7 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    /// A client has waited long enough.
+    /// Handles a client's timeout.
     pub(super) fn timeout(&mut self, asker: Asker, attempt: u32) {
         let client = &self.clients.clients[asker.client as usize];
         let Some(asking) = client.asking.get(&asker.serial) else { return };
@@ -296,7 +296,7 @@ impl<M: StateMachine> World<M> {
         self.clients.clients[asker.client as usize].asking.remove(&asker.serial);
     }
 
-    /// The replica that leads a group in the latest term, by what the running ones believe.
+    /// The host of the running replica that leads a group in the highest term.
     pub(super) fn leader_of(&self, group: GroupId) -> Option<usize> {
         let leads = |at: &usize| {
             let replica = self.hosts[*at].process.as_ref()?.node().replica(group)?;
@@ -313,7 +313,7 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// The number of the way between a client and the hosts, for choices about messages on it.
+/// A client's link number, which keys the choices about its messages.
 fn way_to(client: u32) -> u32 {
     FIRST_WAY + client
 }

@@ -1,4 +1,4 @@
-//! A host's clock: it began at a moment of its own, runs a little too fast or too slow, and jumps.
+//! A host's clock, with an offset, drift and jumps.
 
 use kotoba_db_cluster::raft::{Instant, Now, WallInterval};
 
@@ -12,16 +12,16 @@ const MILLION: i64 = 1_000_000;
 /// Two hours: no run gets there.
 const FAR_NANOS: u64 = 7_200_000_000_000;
 
-/// A monotonic clock as one host sees it.
+/// A host's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HostClock {
-    /// At this moment of true time...
+    /// The true time of the last anchor point.
     anchor: TrueTime,
-    /// ...it showed this.
+    /// The clock's reading at `anchor`.
     shown: u64,
     /// Parts per million that it is too fast.
     drift_ppm: i64,
-    /// How far the time of day that it takes for true is behind, where it knows any.
+    /// How far the host's wall clock is behind, if it has one.
     wall: Option<u64>,
 }
 
@@ -32,7 +32,7 @@ impl HostClock {
         Self { anchor: 0, shown: offset, drift_ppm, wall }
     }
 
-    /// What it shows.
+    /// The clock's reading at a true time.
     pub(crate) fn at(&self, truth: TrueTime) -> Instant {
         let passed = i64::try_from(truth - self.anchor).expect("runs are short");
         let shown = passed + passed / MILLION * self.drift_ppm + passed % MILLION * self.drift_ppm / MILLION;
@@ -48,7 +48,7 @@ impl HostClock {
         Now { monotonic: self.at(truth), wall }
     }
 
-    /// The first moment, not before `truth`, at which it shows at least `instant`.
+    /// The first true time, not before `truth`, at which the clock reads at least `instant`.
     pub(crate) fn when(&self, instant: Instant, truth: TrueTime) -> TrueTime {
         let shown = self.at(truth);
         if instant <= shown {
@@ -65,7 +65,7 @@ impl HostClock {
         at
     }
 
-    /// Jumps forward; a monotonic clock has no other way.
+    /// Jumps forward, the only direction for a monotonic clock.
     pub(crate) fn jump(&mut self, truth: TrueTime, by: u64) {
         self.shown = self.at(truth).0 + by;
         self.anchor = truth;

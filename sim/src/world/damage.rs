@@ -1,8 +1,7 @@
-//! Disks that change what they hold.
+//! Injects disk corruption.
 //!
-//! Only where every group gets by without them (`harm`): what is lost can be had from others, and the
-//! host must say that it is damaged. Terms and votes are written twice, so that one copy may be
-//! damaged on any host at any time.
+//! A disk is damaged only if every group can recover (`harm`): peers hold the lost data, and the host must report the damage. Terms and
+//! votes are written twice, so one copy may be damaged on any host at any time.
 
 use kotoba_db_cluster::{
     host::engine::log_id,
@@ -25,7 +24,7 @@ impl<M: StateMachine> World<M> {
     /// Damages a disk where it can be told from a torn tail: anywhere but in the last batch.
     pub(super) fn damage(&mut self, at: usize) {
         let number = self.hosts[at].number;
-        // A second one may hit what tells of the first (`docs/internals/wal-format.md`).
+        // A second fault could destroy the evidence of the first (`docs/internals/wal-format.md`).
         if self.hosts[at].damage != Damage::None {
             return;
         }
@@ -54,7 +53,7 @@ impl<M: StateMachine> World<M> {
         self.hosts[at].damage = Damage::Hidden;
         self.situations.count(Situation::Damaged);
         self.say(Kind::Fault, Some(at), || format!("its disk is damaged, {how}: {name} at {offset}"));
-        // Found only by a restart, mostly; what is written meanwhile may make up for it.
+        // Usually only a restart finds it, and later writes may supersede the damaged data.
         let longest = match self.choices.below(Topic::Disk, number, 3) {
             0 => return,
             1 => DAMAGED_LIFE,
@@ -94,8 +93,7 @@ impl<M: StateMachine> World<M> {
         Some(Place { name, offset: usize::try_from(offset).expect("files are small"), has_own_sector })
     }
 
-    /// A place in what was written a few batches ago: only the newest records are not written down
-    /// again in what follows them.
+    /// An offset in a recent batch. Only the newest records have not been rewritten by later ones.
     fn recent_place(&mut self, at: usize) -> Option<(String, u64)> {
         let number = self.hosts[at].number;
         let chosen = self.choices.below(Topic::Disk, number, 1 + 2 * BATCHES as u64);
@@ -115,8 +113,7 @@ impl<M: StateMachine> World<M> {
         Some((segment_name(segment?), begin + from + self.choices.below(Topic::Disk, number, length)))
     }
 
-    /// A crash in the middle of a batch may leave the mark of the one before, by which it is known
-    /// to have been complete: then it may be damaged too.
+    /// A crash during a batch may leave the previous batch's mark, which proves that it was complete. That batch may then be damaged too.
     pub(super) fn damage_in_crash(&mut self, at: usize, disk: &mut MemDisk) {
         let number = self.hosts[at].number;
         let LastBatch { segment, begin, end, .. } = self.hosts[at].last_batch;
@@ -149,8 +146,8 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, Some(at), || format!("its last batch is damaged: {name} at {offset}"));
     }
 
-    /// A bit of a term or vote flips as soon as it is written, and the process is killed. The second
-    /// copy must make up for it: this is no damage to anyone.
+    /// Flips a bit of a term or vote right after its write, and kills the process. The second copy must mask this, so it does not count as
+    /// damage.
     pub(super) fn damage_promise(&mut self, at: usize) {
         let LastBatch { segment, begin, end, promises_only, .. } = self.hosts[at].last_batch;
         let number = self.hosts[at].number;
@@ -180,7 +177,7 @@ impl<M: StateMachine> World<M> {
 fn is_marked(behind: &[u8], seal: &Seal, end: u64) -> bool {
     (0..behind.len()).step_by(ALIGNMENT).any(|at| {
         let (bytes, offset) = (&behind[at..], end + at as u64);
-        // One that is damaged itself says nothing.
+        // A damaged mark proves nothing.
         bytes.starts_with(b"KDBm") && Mark::decode(bytes, offset, seal).is_some_and(|mark| mark.end >= end)
     })
 }
@@ -194,7 +191,7 @@ struct Place {
     has_own_sector: bool,
 }
 
-/// What a disk reads and writes as a whole.
+/// The disk's unit of atomic reads and writes.
 const SECTOR_BYTES: u64 = 512;
 /// How many batches ago something is damaged, at most.
 const BATCHES: usize = 4;
@@ -208,5 +205,5 @@ const DAMAGED_PROMISES: u32 = 100;
 /// A process whose disk was damaged lives on this long at most.
 const DAMAGED_LIFE: u64 = 1_000_000_000;
 const DAMAGED_LIFE_SHORT: u64 = 3_000_000;
-/// A process that is killed before its next write is done.
+/// A delay short enough to kill a process before its next write completes.
 const SHORT_LIFE: u64 = 90_000;

@@ -1,4 +1,4 @@
-//! What can happen.
+//! The events of the simulation.
 
 use bytes::Bytes;
 use kotoba_db_cluster::{
@@ -10,12 +10,12 @@ use kotoba_db_cluster::{
 use super::{adapter::Adapter, host::Asker, packet::Packet, tasks::Job};
 use crate::{history::TrueTime, machine::StateMachine};
 
-/// Something planned. What belongs to a process names its life: a later life knows nothing of it.
+/// A scheduled event. An event for a process names its incarnation (`life`), and later incarnations ignore it.
 #[derive(Clone, Debug)]
 pub(crate) enum Event<M: StateMachine> {
     /// A message arrives.
     Deliver { from: usize, to: usize, peer: PeerId, sent: TrueTime, packet: Packet },
-    /// A disk has done what it was doing.
+    /// A disk completes a batch.
     DiskDone { host: usize, life: u64, batch: u64 },
     /// A step of the host layer is due.
     Step { host: usize, life: u64, step: Step },
@@ -29,35 +29,35 @@ pub(crate) enum Event<M: StateMachine> {
     Build { host: usize, life: u64, group: GroupId, at_least: Index },
     /// A state is on disk.
     Flushed { host: usize, life: u64, group: GroupId },
-    /// A completion of an earlier life comes while a write is under way.
+    /// A completion from an earlier incarnation arrives during a write.
     Stale { host: usize, life: u64 },
-    /// Somebody who is no client reads, to see whether a leader believes that it leads.
+    /// A read from outside the workload tests whether a leader still believes that it leads.
     Probe { host: usize, life: u64, group: GroupId },
-    /// An operator wants members changed without waiting.
+    /// An operator requests a membership change without waiting.
     Hasty { host: usize, life: u64, group: GroupId },
-    /// A replica is told to stand for election.
+    /// A replica is told to campaign.
     Campaign { host: usize, life: u64, group: GroupId },
-    /// A host hears which nodes are listed.
+    /// A host receives the routing table.
     Listed { host: usize, life: u64 },
-    /// A host hears that a connection was closed.
+    /// A host is notified that a connection closed.
     Hint { host: usize, about: PeerId },
     /// A process is started.
     Start { host: usize },
     /// A process that failed is killed, to be started again.
     Kill { host: usize, life: u64 },
-    /// A node ends that leads a hibernating group.
+    /// The leader of a hibernating group goes down.
     End { host: usize, life: u64 },
-    /// A client wants something.
+    /// A client wakes.
     Wake { client: u32 },
     /// A request arrives at a host.
     Request { host: usize, askers: Vec<Asker> },
     /// Another operation under a client's used id arrives at a host.
     Reuse { host: usize, group: GroupId, payload: Bytes },
-    /// An answer arrives at a client; `None`: ask elsewhere.
+    /// A reply arrives at a client. `None` tells it to try another host.
     Reply { host: usize, asker: Asker, answer: Option<(Index, M::Answer)> },
-    /// A client has waited long enough.
+    /// A client's request times out.
     Timeout { asker: Asker, attempt: u32 },
-    /// An operator looks after members.
+    /// An operator reconciles the membership.
     Administer,
     /// A fault is due.
     Fault,
@@ -65,8 +65,8 @@ pub(crate) enum Event<M: StateMachine> {
     Unclog { from: usize, to: usize },
     /// A link that was cut for a while opens again.
     Mend { from: usize, to: usize },
-    /// A link that flaps turns over.
+    /// A flapping link toggles.
     Flap { from: usize, to: usize, until: TrueTime },
-    /// A disk has room again.
+    /// A full disk has free space again.
     Room { host: usize },
 }

@@ -1,4 +1,4 @@
-//! Carrying out what goes wrong: [`crate::faults`] says what, when, and to whom.
+//! Injects the faults that [`crate::faults`] draws.
 
 use kotoba_db_cluster::raft::{GroupId, Input, LeaseKind, WriteToken};
 
@@ -18,13 +18,13 @@ use crate::{
 };
 
 const SILENCE_MAX: TrueTime = 1_000_000_000;
-/// Followers hear within this time of each other that their leader is gone.
+/// All followers are notified within this window that their leader is gone.
 const HINTS_WITHIN: TrueTime = 10_000_000;
-/// How often a deposed leader is asked.
+/// The number of probe reads sent to a deposed leader.
 const PROBES: usize = 6;
 
 impl<M: StateMachine> World<M> {
-    /// Something goes wrong now.
+    /// Injects the next fault.
     pub(super) fn fault(&mut self) {
         let leaders = self.genesis.keys().map(|&group| (group, self.leader_of(group))).collect();
         let sight = Sight { hosts: self.hosts.len(), leaders, left_out: &[] };
@@ -57,7 +57,7 @@ impl<M: StateMachine> World<M> {
                 self.spoil(at);
             }
             Some(Fault::Damage(at)) if self.may_harm(at) => self.damage(at),
-            // A group would not get by.
+            // A group could not recover.
             Some(Fault::Wipe(_) | Fault::Damage(_)) => {}
             Some(Fault::Jump(at, by)) => {
                 self.hosts[at].clock.jump(self.now, by);
@@ -84,7 +84,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Reports a write that was reported before, or belongs to an earlier life; never one under way.
+    /// Reports a duplicate write completion, or one from an earlier incarnation, but never a write in flight.
     pub(super) fn stale_completion(&mut self, at: usize) {
         let under_way = self.earlier_like_one_under_way(at);
         let count = self.hosts[at].old_tokens.len() as u64;
@@ -101,7 +101,7 @@ impl<M: StateMachine> World<M> {
         self.look_at_group(at, group);
     }
 
-    /// A write of an earlier life that has the number of one under way.
+    /// A write from an earlier incarnation with the same number as one in flight.
     fn earlier_like_one_under_way(&self, at: usize) -> Option<(GroupId, WriteToken)> {
         let host = &self.hosts[at];
         let under_way = &host.process.as_ref()?.writing.as_ref()?.tokens;
@@ -115,8 +115,8 @@ impl<M: StateMachine> World<M> {
         under_way.iter().rev().find_map(alike)
     }
 
-    /// A leader loses its followers: they hear that its connections are closed, and what is said
-    /// between it and them is held for a while. Somebody goes on asking it.
+    /// Deposes a leader: its followers are notified that its connections closed, and messages between them are held back for a while. Probe
+    /// reads keep arriving at it.
     pub(super) fn depose(&mut self, Deposition { group, leader, held, length, begin }: Deposition) {
         self.situations.count(Situation::Deposed);
         self.say(Kind::Fault, Some(leader), || format!("{group}: followers are told that it is gone"));
@@ -144,7 +144,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Somebody who could succeed a leader restarts at once, and stands: it does not know how old its log is.
+    /// Restarts a possible successor and makes it campaign. After the restart it does not know the age of its log.
     fn restart_heir(&mut self, group: GroupId, leader: usize) {
         let others: Vec<_> = (0..self.hosts.len()).filter(|&at| at != leader).collect();
         let heir =
@@ -168,7 +168,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// What a host says is lost for a while.
+    /// Drops a host's outgoing messages for a while.
     pub(super) fn silence(&mut self, at: usize, link: u32) {
         let length = 1 + self.choices.below(Topic::Aim, link, SILENCE_MAX);
         self.situations.count(Situation::Partitioned);
@@ -213,7 +213,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Disk, Some(at), || "its disk is full".to_owned());
     }
 
-    /// The disk has room again; the next try will find out.
+    /// Frees disk space, which the next retry will notice.
     pub(super) fn room(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         host.full_until = 0;
@@ -257,7 +257,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, None, || "every link is open".to_owned());
     }
 
-    /// Changes a link; what it held is sent on its way, in another order.
+    /// Changes a link's state, and releases its held messages in another order.
     pub(super) fn set_link(&mut self, from: usize, to: usize, state: LinkState) {
         self.show_link((from, to), self.network.state(from, to), state);
         let released = self.network.set(from, to, state);
@@ -277,7 +277,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A flapping link turns over.
+    /// Toggles a flapping link.
     pub(super) fn flap(&mut self, from: usize, to: usize, until: u64) {
         if self.calm {
             return;

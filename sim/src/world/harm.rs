@@ -1,4 +1,4 @@
-//! Which disks may be harmed now, so that every group gets by: see [`crate::atlas`].
+//! Decides which disks may be damaged now, so that every group can recover: see [`crate::atlas`].
 
 use kotoba_db_cluster::raft::{GroupId, ReplicaId};
 
@@ -6,7 +6,7 @@ use super::{World, host::Damage};
 use crate::{machine::StateMachine, situations::Situation};
 
 impl<M: StateMachine> World<M> {
-    /// Whether every group gets by without what a host's disk holds.
+    /// Whether every group can recover from the loss of a host's disk.
     pub(super) fn may_harm(&self, at: usize) -> bool {
         self.wanted.iter().all(|(&group, wanted)| {
             let own = self.hosts[at].groups.get(&group).map(|stored| stored.replica);
@@ -14,8 +14,7 @@ impl<M: StateMachine> World<M> {
         })
     }
 
-    /// Whether a group gets by that shall have these voters, `without` one replica more than it has lost
-    /// so far.
+    /// Whether a group with these wanted voters can recover if it also loses the replica `without`.
     pub(super) fn gets_by(&self, group: GroupId, wanted: &[ReplicaId], without: Option<ReplicaId>) -> bool {
         self.in_force[&group].get_by(wanted, |replica| {
             let host = self.host_of(group, replica).map(|at| &self.hosts[at]);
@@ -23,7 +22,7 @@ impl<M: StateMachine> World<M> {
         })
     }
 
-    /// A host's disk is harmed: counted where what another one lost is not made good yet.
+    /// Counts damage to a host's disk that overlaps with another disk's unrepaired loss.
     pub(super) fn count_harm(&mut self, at: usize) {
         let is_damaged = |other: usize| other != at && self.hosts[other].damage != Damage::None;
         let others_lost = (0..self.hosts.len()).any(is_damaged)

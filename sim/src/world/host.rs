@@ -37,7 +37,7 @@ pub(crate) struct Host<M: StateMachine> {
     pub(crate) clock: HostClock,
     /// How often its directory's log was opened.
     pub(crate) boot: BootEpoch,
-    /// Grows with every start and every crash: what was planned for an earlier life is void.
+    /// The incarnation, which grows with every start and crash. Events for earlier incarnations are dropped.
     pub(crate) life: u64,
     pub(crate) process: Option<Process<M>>,
     /// The disks, while no process has them.
@@ -46,8 +46,7 @@ pub(crate) struct Host<M: StateMachine> {
     pub(crate) earlier_origin: Option<Origin>,
     pub(crate) groups: BTreeMap<GroupId, Stored<M>>,
     pub(crate) paused_until: TrueTime,
-    /// Its timers go off then at the earliest: after standing still, a process may be given what
-    /// waits before it looks at its clock.
+    /// The earliest time at which its timers fire. After a pause, a process may handle queued inputs before its timers.
     pub(crate) timers_from: TrueTime,
     /// The process knows that the disk is full.
     pub(crate) disk_full: bool,
@@ -57,15 +56,15 @@ pub(crate) struct Host<M: StateMachine> {
     /// What the log acknowledged before the last crash, and with the batch that was being written.
     pub(crate) kept: Option<(Kept, Kept)>,
     pub(crate) damage: Damage,
-    /// Entries of which the bytes are spoilt.
+    /// Entries with corrupted payloads.
     pub(crate) spoilt: Vec<(GroupId, Position)>,
     /// Writes of a batch whose flush failed: they may be on disk or not.
     pub(crate) in_doubt: Vec<GroupWrite>,
-    /// Tokens that were reported or belong to earlier lives.
+    /// Tokens that were reported or belong to earlier incarnations.
     pub(crate) old_tokens: VecDeque<(GroupId, WriteToken)>,
-    /// The last write each life asked for, of lives that are over.
+    /// The last write that each earlier incarnation requested.
     pub(crate) earlier: VecDeque<(GroupId, WriteToken)>,
-    /// The last write this life asked for.
+    /// The last write that this incarnation requested.
     pub(crate) asked: BTreeMap<GroupId, WriteToken>,
     /// The last acknowledged batch: one disk alone cannot tell it from a torn tail.
     pub(crate) last_batch: LastBatch,
@@ -73,11 +72,11 @@ pub(crate) struct Host<M: StateMachine> {
     pub(crate) batches_before: VecDeque<LastBatch>,
     /// Bytes of the segment being written that second copies of terms and votes take up.
     pub(crate) mirrored: u64,
-    /// It is killed inside the write under way, at any of its operations.
+    /// The process is to be killed during the current write, at any of its disk operations.
     pub(crate) torn: bool,
 }
 
-/// Where a batch stands.
+/// The location of a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LastBatch {
     /// Its segment; none where there was no batch.
@@ -87,7 +86,7 @@ pub(crate) struct LastBatch {
     pub(crate) end: u64,
     /// It holds terms and votes only: there are second copies of those.
     pub(crate) promises_only: bool,
-    /// It lets logs forget, and nothing else: what follows does not tell that it is missing.
+    /// It holds only purges, so later batches do not reveal its loss.
     pub(crate) purges_only: bool,
 }
 
@@ -95,11 +94,11 @@ pub(crate) struct LastBatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     None,
-    /// What is in some entries is spoilt, which others have; nobody has noticed yet.
+    /// Some payloads that peers also hold are corrupted, as yet undetected.
     Spoilt,
-    /// A restart found that, and asks others.
+    /// A restart detected that, and is refetching them from peers.
     Mending,
-    /// It was damaged; nobody has noticed yet.
+    /// The disk has undetected damage.
     Hidden,
     /// A restart found it: the directory has to be wiped.
     Known,
@@ -128,7 +127,7 @@ pub(crate) struct Process<M: StateMachine> {
     pub(crate) writing: Option<Submission>,
     /// The next flush of the log fails.
     pub(crate) flush_fails: bool,
-    /// Counts what the disk was given.
+    /// The number of batches submitted to the disk.
     pub(crate) batch: u64,
     /// Other tasks that have not completed.
     pub(crate) tasks: usize,
@@ -161,7 +160,7 @@ impl<M: StateMachine> Process<M> {
         self.state(group).map(|(position, state)| (position, state.clone()))
     }
 
-    /// When the oldest write of a group was asked for that the disk has not done.
+    /// When a group's oldest pending write was requested.
     pub(crate) fn oldest_write(&self, group: GroupId) -> Option<Instant> {
         let mut writes = self.writing.iter().flat_map(|batch| &batch.tokens).chain(&self.queued);
         writes.find(|write| write.group == group).map(|write| write.asked)
@@ -201,21 +200,21 @@ pub(crate) struct Hosted<M: StateMachine> {
     pub(crate) marks: Marks,
     /// The start of the log.
     pub(crate) start: Index,
-    /// When it last heard of a leader, or might have.
+    /// When it last heard from a leader, or might have.
     pub(crate) led_at: TrueTime,
     /// When its followers last answered it, while it leads.
     pub(crate) answered: BTreeMap<ReplicaId, TrueTime>,
-    /// What it owes those who asked it for something.
+    /// The requests that it has yet to answer.
     pub(crate) answers: Answers,
 }
 
 impl<M: StateMachine> Host<M> {
-    /// Whether its process can be given something now.
+    /// Whether its process can handle an input now.
     pub(crate) fn is_running(&self, now: TrueTime) -> bool {
         self.process.is_some() && self.paused_until <= now
     }
 
-    /// Its replica of a group, where that runs and has a part in decisions, and what its clock shows.
+    /// Its replica of a group, if that runs and takes part in decisions, and its clock reading.
     pub(crate) fn replica(&self, group: GroupId, now: TrueTime) -> Option<(&Replica, Now)> {
         let process = self.process.as_ref().filter(|_| !self.is_damaged(group))?;
         let replica = process.node().replica(group)?;
@@ -229,7 +228,7 @@ impl<M: StateMachine> Host<M> {
 
     /// Whether its replica of a group holds a position durably, in its log or as part of its state.
     pub(crate) fn holds(&self, group: GroupId, position: Position) -> bool {
-        // It held it before its disk was damaged, as far as anybody can tell.
+        // Assume that it held the position before its disk was damaged.
         if matches!(self.damage, Damage::Hidden | Damage::Known) {
             return true;
         }

@@ -1,4 +1,4 @@
-//! Processes begin, end, and begin again; directories are lost.
+//! The lifecycle of processes: starts, crashes, restarts and lost data directories.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -43,7 +43,7 @@ use crate::{
     trace::{Detail, Kind},
 };
 
-/// Where every group begins.
+/// The initial position of every group.
 pub(super) const GENESIS: Position = Position::new(Index(1), Term(1));
 pub(super) const CLUSTER: ClusterId = ClusterId(0);
 /// One process in this many dies without its machine.
@@ -196,7 +196,7 @@ impl<M: StateMachine> World<M> {
         if host.damage == Damage::Hidden
             && let Some(process) = &host.process
         {
-            // No more was damaged than what others have.
+            // Only payloads that peers also hold were damaged.
             let lacking = process.node().groups().flat_map(|(group, replica)| {
                 let term = move |index| process.engine.log().term_at(group, index);
                 replica.lacking().filter_map(move |index| Some((group, Position::new(index, term(index)?))))
@@ -292,8 +292,8 @@ impl<M: StateMachine> World<M> {
         self.process(at).groups.remove(&group);
     }
 
-    /// Kills a process. With its machine: what was not flushed may be lost, sector by sector. Alone: the
-    /// next one reads all of it, and a later power failure may still take it.
+    /// Kills a process. If the machine dies too, unflushed sectors may be lost. Otherwise the next process reads all unflushed data, which
+    /// a later power failure may still lose.
     pub(super) fn crash(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let number = host.number;
@@ -316,7 +316,7 @@ impl<M: StateMachine> World<M> {
             if after == before {
                 after = after.with(&batch.writes);
             }
-            // Zero: the disk had not begun. Few changes are a batch, many begin a segment.
+            // Zero means that the disk had not begun. A batch takes few operations, and starting a segment takes many.
             let most = [12, 5][usize::from(self.choices.below(Topic::Crash, number, 2) == 1)];
             let mut reached = self.choices.below(Topic::Crash, number, most);
             if std::mem::take(&mut host.torn) {
@@ -326,7 +326,7 @@ impl<M: StateMachine> World<M> {
             }
             if reached > 0 {
                 process.storage.log.writer.disk_mut().cut_power_at(reached - 1);
-                // Whether it failed or was done in time: nobody is told.
+                // The result is never reported, whether the write failed or finished in time.
                 let _unreported = process.storage.log.writer.write(&batch.writes);
             }
         }
@@ -369,7 +369,7 @@ impl<M: StateMachine> World<M> {
         self.agenda.plan(self.now + down, Event::Start { host: at });
     }
 
-    /// Others may hear that connections were closed.
+    /// May notify other hosts that their connections closed.
     fn tell_others(&mut self, at: usize) {
         let about = self.hosts[at].peer;
         for other in 0..self.hosts.len() {
@@ -380,11 +380,10 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A data directory is lost. The host comes back as a stranger, with new replicas in the place
-    /// of the old ones.
+    /// Wipes a data directory. The host returns as a new peer, with new replicas replacing the old ones.
     pub(super) fn wipe(&mut self, at: usize) {
         if self.hosts[at].process.is_none() {
-            // One that could not start for damage has no start planned.
+            // A host that damage kept from starting has no start scheduled.
             self.agenda.plan(self.now + faults::DOWN_MIN, Event::Start { host: at });
         }
         self.crash(at);
@@ -501,13 +500,13 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Whether every disk is sound, and every group has the members it shall have.
+    /// Whether every disk is healthy, and every group has its desired members.
     pub(super) fn all_sound(&self) -> bool {
         self.hosts.iter().all(|host| host.damage == Damage::None)
             && self.wanted.keys().all(|&group| self.is_settled(group))
     }
 
-    /// A process stands still while its clock runs on.
+    /// Pauses a process while its clock keeps running.
     pub(super) fn pause(&mut self, at: usize, length: TrueTime) {
         let number = self.hosts[at].number;
         let host = &mut self.hosts[at];
@@ -515,7 +514,7 @@ impl<M: StateMachine> World<M> {
             return;
         }
         host.paused_until = self.now + length;
-        // What waits may be handled before the clock is looked at.
+        // Queued inputs may be handled before timers.
         if self.choices.below(Topic::Process, number, 2) == 1 {
             host.timers_from = host.paused_until + TIMERS_BEHIND;
         }
@@ -526,7 +525,7 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// How long after standing still a process looks at its clock.
+/// How long after a pause a process's timers may fire.
 const TIMERS_BEHIND: u64 = 20_000_000;
 /// Chance that a host hears of another's death.
 const HINT_CHANCE: u32 = 300;

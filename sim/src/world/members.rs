@@ -1,4 +1,4 @@
-//! What operators do: they look after members, and want other ones.
+//! Simulated operators, who choose new members and reconcile each group towards them.
 
 use kotoba_db_cluster::{
     placement::next_step_towards,
@@ -8,13 +8,13 @@ use kotoba_db_cluster::{
 use super::World;
 use crate::{choice::Topic, machine::StateMachine, trace::Kind};
 
-/// How often operators look.
+/// The interval between reconciliations.
 pub(super) const EVERY_NANOS: u64 = 250_000_000;
-/// Members a group shall have at most.
+/// The maximum number of desired voters.
 const VOTERS_MAX: usize = 5;
 
 impl<M: StateMachine> World<M> {
-    /// One step for every group, towards the members it shall have.
+    /// Moves every group one step towards its desired members.
     pub(super) fn administer(&mut self) {
         self.replace_damaged();
         self.forget_needless();
@@ -44,21 +44,21 @@ impl<M: StateMachine> World<M> {
         let replica = process.node().replica(group).expect("it leads");
         let desired = self.wanted[&group].clone();
         let mut change = self.next_step(replica, group, &desired);
-        // An impatient operator promotes whoever is there.
+        // An impatient operator promotes any learner.
         if self.profile.administration.resizes > 0
             && let Some(&learner) = replica.configuration().learners.first()
             && self.choices.chance(Topic::Operator, 0, 100)
         {
             change = Some(ConfigurationChange::Promote(learner));
         }
-        // Another wants everything at once: whoever can vote at all shall.
+        // Another makes the whole change at once, promoting every replica that can vote.
         if change.is_some() && self.choices.chance(Topic::Operator, 1, 200) {
             let is_full = |replica| !self.is_witness(group, replica);
             change = Some(all_at_once(replica, &desired, is_full));
         }
         let Some(change) = change else { return };
         self.ask_for(at, group, change.clone());
-        // Another operator asks at the same time, for the same or for what comes next.
+        // A concurrent operator requests the same step, or the next one.
         if self.choices.chance(Topic::Operator, 0, 50) {
             self.ask_for(at, group, change);
         }
@@ -78,7 +78,7 @@ impl<M: StateMachine> World<M> {
         next_step_towards(leader.configuration(), &desired, caught_up, |_| true)
     }
 
-    /// An operator who does not wait for the step before: the leader must refuse.
+    /// Requests the next step without waiting for the previous one. The leader must refuse.
     fn take_next_step(&mut self, at: usize, group: GroupId, desired: &[ReplicaId]) {
         let Some(process) = &self.hosts[at].process else { return };
         let Some(replica) = process.node().replica(group) else { return };
@@ -88,7 +88,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// An operator wants somebody else to lead: whoever is best, or one by name.
+    /// May transfer leadership, to the best follower or to a named one.
     fn maybe_transfer(&mut self, at: usize, group: GroupId) {
         if !self.choices.chance(Topic::Transfer, group.0, self.profile.administration.transfers)
             || !self.leads(at, group)
@@ -105,7 +105,7 @@ impl<M: StateMachine> World<M> {
         self.look_at_group(at, group);
     }
 
-    /// An operator asks whoever was elected at once.
+    /// Requests a change from a leader right after its election.
     pub(super) fn hasty(&mut self, at: usize, group: GroupId) {
         if self.operators && self.leads(at, group) {
             self.take_step(at, group);
@@ -122,16 +122,16 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Whether a group has exactly the members it shall have, and knows it for certain.
+    /// Whether a group has exactly its desired members, and that configuration is final.
     pub(super) fn is_settled(&self, group: GroupId) -> bool {
         let Some(leader) = self.leader_of(group) else { return false };
         let process = self.hosts[leader].process.as_ref().expect("it leads");
         let status = process.node().replica(group).expect("it leads").status();
         status.configuration_committed
             && status.configuration == self.members_of(group, &self.wanted[&group])
-            // One that was removed hands over.
+            // A removed leader transfers leadership.
             && status.configuration.is_voter(status.id)
-            // No later leader may know of something else. One that was removed may be in any term.
+            // No later leader may have another configuration. A removed replica may be in any term.
             && self.knows_latest(group, leader)
     }
 
@@ -154,7 +154,7 @@ impl<M: StateMachine> World<M> {
         (0..self.hosts.len()).filter(counts).all(|at| term(at) <= term(leader))
     }
 
-    /// A group shall have other voters.
+    /// Chooses new voters for a group.
     pub(super) fn resize(&mut self) {
         let groups = u64::from(self.profile.groups);
         let group = self.choices.below(Topic::Members, 0, groups) + 1;
@@ -208,7 +208,7 @@ impl<M: StateMachine> World<M> {
         if !self.can_consist_of(group, &self.wanted[&group], Some(at)) {
             return;
         }
-        // The old one is forgotten, whoever still counts it.
+        // The old replica is discarded, even if a configuration still lists it.
         if !self.gets_by(group, &self.wanted[&group], stored) {
             return;
         }

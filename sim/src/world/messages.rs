@@ -1,4 +1,4 @@
-//! Messages on their way: checked when they are sent, given what they stand for, lost or late, and heard.
+//! Message delivery: messages are checked when sent, get their payloads attached, may be lost or delayed, and are handled.
 
 use kotoba_db_cluster::{
     host::engine::{Content, Envelope},
@@ -30,7 +30,7 @@ use crate::{
     trace::Kind,
 };
 
-/// Chance that a leader's wish to be succeeded travels for long.
+/// Chance that a `TimeoutNow` is delayed for long.
 const OVERDUE_WISHES: u32 = 300;
 /// A message that travels longer than this is late.
 const LATE_NANOS: u64 = 1_000_000;
@@ -78,7 +78,7 @@ impl<M: StateMachine> World<M> {
 
     pub(super) fn send(&mut self, at: usize, peer: PeerId, message: GroupMessage) {
         self.check_promise(at, message.group, &message.message);
-        // Entries that must be read from disk are read beside everything else: they may be gone by then.
+        // Entries on disk are read concurrently, and may be gone by then.
         let late = matches!(&message.message.body, Body::Append(append) if !append.entries.is_empty())
             && self.choices.chance(Topic::Tardy, self.hosts[at].number, self.profile.late_reads.0);
         if late {
@@ -124,8 +124,8 @@ impl<M: StateMachine> World<M> {
         self.pass_on(at, NodeOutput::Send { peer, message });
     }
 
-    /// Sends a packet through the codec. Without host faults only entries take that way, which finds the configurations
-    /// among them, and keep their sender's estimate of their size, as with an embedder that has no codec.
+    /// Sends a packet through the codec. Without host faults only entries are encoded, which finds the configurations among them. They keep
+    /// their sender's size estimate, as with an embedder that has no codec.
     pub(super) fn send_envelope(&mut self, at: usize, mut envelope: Envelope) {
         let estimate = appended_bytes(&mut envelope).copied();
         if M::HOST_FAULTS || estimate.is_some() {
@@ -174,7 +174,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A leader's wish that another one takes over may come when it does not wish it any more.
+    /// May delay a `TimeoutNow` until after the leader has abandoned the transfer.
     fn overdue(&mut self, packet: &Packet) -> u64 {
         let wish = packet.is_wish() && self.profile.administration.transfers > 0;
         if !wish || !self.choices.chance(Topic::Transfer, 0, OVERDUE_WISHES) {
@@ -232,7 +232,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A message is about to be handled.
+    /// Captures a replica's state before it handles a message.
     fn begin_hearing(&mut self, at: usize, group: GroupId, message: &Message) -> Option<Hearing> {
         let host = &mut self.hosts[at];
         let process = host.process.as_mut()?;
@@ -255,7 +255,7 @@ impl<M: StateMachine> World<M> {
         Some(hearing.needing(is_free && pre_vote::calls_upon(replica, message)))
     }
 
-    /// It was handled.
+    /// Checks a replica after it handled a message.
     fn check_heard(&mut self, at: usize, group: GroupId, hearing: Option<Hearing>) {
         let replica = self.hosts[at].process.as_ref().and_then(|process| process.node().replica(group));
         if let (Some(hearing), Some(replica)) = (hearing, replica) {
@@ -265,12 +265,12 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Up to where a host's replica, which leads, takes a follower's log for durable.
+    /// The match index that a host's leader has for a follower.
     pub(super) fn counted(&self, at: usize, group: GroupId, follower: ReplicaId) -> Option<Index> {
         counted(self.hosts[at].process.as_ref()?.node().replica(group)?, follower)
     }
 
-    /// A leader has heard an answer that was sent at `sent`; before, it had `counted` so much.
+    /// Checks a leader that handled a reply sent at `sent`. `counted` is the previous match index.
     fn check_losses(
         &mut self,
         at: usize,
@@ -295,7 +295,7 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict.and(repeated));
     }
 
-    /// A crash right where it hurts.
+    /// May crash or isolate a host around a critical message.
     fn maybe_aim(&mut self, from: usize, to: usize) {
         let chance = self.profile.process.aimed_crashes;
         let link = self.network.number(from, to);
@@ -305,7 +305,7 @@ impl<M: StateMachine> World<M> {
         match self.choices.below(Topic::Aim, link, 3) {
             0 => self.crash(from),
             1 => self.crash(to),
-            // What it says next is lost.
+            // The receiver's next messages are lost.
             _ => self.silence(to, link),
         }
     }
@@ -329,7 +329,7 @@ fn matters(body: &Body) -> bool {
     }
 }
 
-/// Whether one who gets it has a leader.
+/// Whether the message shows its receiver that there is a leader.
 fn comes_from_leader(body: &Body) -> bool {
     match body {
         Body::SnapshotChunk(chunk) => !chunk.delegated,

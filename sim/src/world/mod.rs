@@ -1,30 +1,29 @@
-//! The world: hosts that run the pure node of the engine, a network, disks, clocks and clients, and
-//! everything that breaks them. Driven by hand, event by event, in one thread; a [`World`] can be
-//! cloned in the middle of a run.
+//! The fast engine: a single-threaded discrete-event simulation of hosts that run the sans-IO Raft node, with a network, disks, clocks,
+//! clients and faults. A [`World`] can be cloned in the middle of a run.
 //!
-//! The code under test is the engine as it ships: the `host` layer, `multiraft` with its replicas, the log and the snapshot
-//! files on simulated disks, and the state machine with its sessions. What surrounds it in production (sockets, threads, the
-//! order in which work is done) is what this module stands for.
+//! The code under test is the engine as it ships: the `host` layer, `multiraft` with its replicas, the log and the snapshot files on
+//! simulated disks, and the state machine with its sessions. This module replaces its production surroundings: sockets, threads and
+//! scheduling.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `agenda`, `event` | what will happen, in order |
+//! | `agenda`, `event` | the event queue |
 //! | `host`, `lifecycle` | disks and processes: starting, crashing, wiping |
 //! | `scheduler`, `adapter` | driving the host layer, and the state machine in it |
 //! | `process` | checks of what the core does |
-//! | `messages` | what cores tell each other, on its way |
-//! | `aimed` | crashes where they hurt most |
-//! | `damage`, `harm` | what disks do to what they hold, and which ones may |
-//! | `spoilt` | entries that replicas have back from each other |
+//! | `messages` | message delivery |
+//! | `aimed` | targeted faults |
+//! | `damage`, `harm` | disk corruption, and which disks may suffer it |
+//! | `spoilt` | corrupted entries that peers repair |
 //! | `storage`, `tasks`, `apply` | log writes, snapshot files, states |
-//! | `routes` | who is told where replicas live |
+//! | `routes` | routing tables |
 //! | `network`, `packet`, `clock` | links, messages, clocks |
-//! | `clients`, `outcomes` | who asks, and what they are told |
-//! | `faults`, `members` | what goes wrong, and what operators do |
+//! | `clients`, `outcomes` | client requests and their outcomes |
+//! | `faults`, `members` | fault injection and membership changes |
 //! | `phases`, `deadline` | a run from beginning to end, and how long recovery may take |
 //! | `drills` | sequences of faults after the last phase |
 //! | `audit`, `work` | comparisons with the disks, the work limit |
-//! | `picture` | what a picture of the run shows |
+//! | `picture` | trace lines for the report's timeline |
 
 mod adapter;
 pub(crate) mod agenda;
@@ -108,7 +107,7 @@ pub(crate) const fn first_wake(client: u32) -> TrueTime {
     client as TrueTime * 1_000_000
 }
 
-/// Checks that remember.
+/// The checks that keep state.
 #[derive(Clone, Debug)]
 struct Checks<A> {
     election_safety: ElectionSafety,
@@ -121,7 +120,7 @@ struct Checks<A> {
     exactly_once: ExactlyOnce<A>,
     /// By host.
     pre_votes: HashMap<(usize, GroupId), PreVote>,
-    /// What left since the last message arrived.
+    /// The messages sent since the last one arrived.
     said: Said,
 }
 
@@ -132,7 +131,7 @@ pub struct World<M: StateMachine> {
     hosting: Hosting,
     choices: Chooser,
     now: TrueTime,
-    /// Moments at which something happened.
+    /// The number of scheduler steps so far.
     steps: u64,
     /// The latest instant, and the work done in it.
     instant_work: (TrueTime, u64),
@@ -143,7 +142,7 @@ pub struct World<M: StateMachine> {
     /// Messages that wait for a later term, during such a drill.
     held: Option<Vec<Event<M>>>,
     agenda: Agenda<Event<M>>,
-    /// What happens next, at the same moment.
+    /// Events to run next, without advancing time.
     at_once: VecDeque<Event<M>>,
     hosts: Vec<Host<M>>,
     /// When each host's process wants to be woken.
@@ -156,45 +155,43 @@ pub struct World<M: StateMachine> {
     /// Replica numbers used up, and where each replica lives.
     replicas: HashMap<GroupId, u64>,
     places: BTreeMap<GroupId, Vec<(ReplicaId, PeerId)>>,
-    /// Replicas of which no table of routes tells any more.
+    /// Replicas that were removed from the routing tables.
     unlisted: HashSet<(GroupId, ReplicaId)>,
-    /// Replicas that hibernate under a leader that leads no more, and since when.
+    /// Replicas that hibernate under a former leader, and since when.
     orphans: HashMap<(usize, GroupId), TrueTime>,
-    /// When connections were last reported as closed ahead of what came over them.
+    /// When each connection was last reported as closed ahead of its messages.
     closed: HashMap<u32, TrueTime>,
-    /// The last acknowledgement of each replica to whoever leads, and when it was sent, where disks lose something.
+    /// Each replica's last acknowledgement and its send time, in runs where disks lose data.
     acknowledged: HashMap<(GroupId, ReplicaId), (TrueTime, packet::Packet)>,
-    /// Replicas of which the disk has lost something that they had acknowledged.
+    /// Replicas whose disks have lost acknowledged data.
     forgetful: HashSet<(GroupId, ReplicaId)>,
     genesis: BTreeMap<GroupId, Configuration>,
-    /// The voters each group shall have.
+    /// The desired voters of each group.
     wanted: BTreeMap<GroupId, Vec<ReplicaId>>,
-    /// The members in force at each host.
+    /// The configuration in effect at each host.
     configurations: HashMap<(usize, GroupId), ConfigurationEntry>,
-    /// The members of each group that may be in force.
+    /// The configurations of each group that may be in effect.
     in_force: BTreeMap<GroupId, InForce>,
-    /// What lost directories held; none where that was damaged: nobody can tell.
+    /// The contents of wiped directories. `None` if they were damaged, and so unknown.
     lost: HashMap<(GroupId, ReplicaId), Option<Kept>>,
-    /// Who was elected last.
+    /// Each group's most recently elected leader.
     leaders: HashMap<GroupId, (usize, Term)>,
     ledgers: BTreeMap<GroupId, Ledger<M>>,
-    /// What leaders have decided to be committed: looked at when it is decided, because a directory
-    /// that is lost later takes its copy with it.
+    /// The highest index that leaders have committed. Durability is checked at that time, because a later wipe destroys a copy.
     decided: HashMap<GroupId, Index>,
     checks: Checks<M::Answer>,
     situations: Situations,
     trace: Trace,
     violation: Option<Violation>,
-    /// What one transmission lets a host hear; empty between events.
+    /// The checks pending for the messages of the current packet. Empty between events.
     heard: Vec<(GroupId, Option<Hearing>)>,
-    /// Clients ask for nothing until then.
+    /// Clients are idle until then.
     quiet_until: TrueTime,
     /// Faults are over.
     calm: bool,
-    /// Clients are never idle, and what they ask depends on nothing: in the calmest of runs, too,
-    /// each group must write and read.
+    /// If set, clients never idle and draw from this fixed source, so that every group is written and read even in the calmest run.
     insist: Option<Chooser>,
-    /// Operators look after members.
+    /// Whether operators reconcile the membership.
     operators: bool,
     /// Hosts that stay down.
     excluded: BTreeSet<usize>,
@@ -202,7 +199,7 @@ pub struct World<M: StateMachine> {
 }
 
 impl<M: StateMachine> World<M> {
-    /// A world at its beginning.
+    /// Creates a world at the start of a run.
     pub fn new(mut choices: Chooser, setup: impl Into<Setup>, trace: Trace) -> Self {
         let setup = setup.into();
         let mut profile = Profile::of(&mut choices, setup);
@@ -286,28 +283,27 @@ impl<M: StateMachine> World<M> {
         self.now
     }
 
-    /// The first property that did not hold.
+    /// The first violation, if any.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// What happened.
+    /// The event trace.
     pub fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// How often what was met.
+    /// The counts of situations.
     pub fn situations(&self) -> &Situations {
         &self.situations
     }
 
-    /// What clients asked and were told.
+    /// The clients' history.
     pub fn history(&self) -> &History<M::Operation, M::Answer> {
         &self.clients.history
     }
 
-    /// Where a log holds the operation at a place in the history, if one does: what clients do not
-    /// know.
+    /// The log index of the operation at this position in the history, if it has one. Clients do not know this.
     pub fn effect(&self, at: usize) -> Option<Index> {
         let operation = &self.clients.history.operations[at];
         let request = (operation.client, operation.serial);
@@ -315,12 +311,12 @@ impl<M: StateMachine> World<M> {
         answer.map(|_| index)
     }
 
-    /// Hosts there are.
+    /// The number of hosts.
     pub fn hosts(&self) -> usize {
         self.hosts.len()
     }
 
-    /// Runs until a moment, or until a check fails.
+    /// Runs until the given time, or until a check fails.
     pub fn run_until(&mut self, until: TrueTime) {
         while self.violation.is_none() {
             self.count_step();
@@ -366,7 +362,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// The host and the life an event belongs to, where it belongs to a process.
+    /// The host and incarnation of an event that belongs to a process.
     fn process_of(event: &Event<M>) -> Option<(usize, Option<u64>)> {
         match event {
             Event::DiskDone { host, life, .. }
@@ -404,7 +400,7 @@ impl<M: StateMachine> World<M> {
         if let Event::Deliver { from, to, peer, .. } = &event {
             let (from, to, peer) = (*from, *to, *peer);
             let through = self.network.arrives(from, to)
-                // What was lost with a lone copy must not be heard of any more.
+                // With lone copies, an excluded host's messages could announce entries that only it holds.
                 && !(self.excluded.contains(&from) && self.relies_on_lone_copies());
             let host = &self.hosts[to];
             if !through || host.process.is_none() || host.peer != peer {
@@ -475,7 +471,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A process that stands still gets to it later.
+    /// Defers an event until a paused process resumes.
     fn postpone(&mut self, at: usize, event: Event<M>) {
         let until = self.hosts[at].paused_until;
         if let Event::Deliver { from, to, .. } = &event {
@@ -484,7 +480,7 @@ impl<M: StateMachine> World<M> {
         self.agenda.plan(until, event);
     }
 
-    /// Takes note of a verdict. The first violation ends the run.
+    /// Records a check's result. The first violation ends the run.
     #[inline]
     fn judge(&mut self, verdict: Verdict) {
         if let Err(violation) = verdict {

@@ -1,7 +1,7 @@
-//! Links between hosts, and what they do to messages.
+//! The simulated network: links that delay, drop, duplicate and reorder messages.
 //!
-//! Every ordered pair of hosts is a link of its own, so a partition can be one-way. A clogged link
-//! holds what is sent over it, and lets go of it later, in another order.
+//! Every ordered pair of hosts has its own link, so a partition can be one-way. A clogged link holds messages back, and later releases them
+//! in another order.
 
 use super::packet::Packet;
 pub(crate) use crate::history::nanos;
@@ -11,20 +11,20 @@ use crate::{
     profile::NetworkFaults,
 };
 
-/// How long a message travels at least, and how much longer without any fault.
+/// The minimum latency of a message, followed by its maximum jitter without faults.
 const TRAVEL_NANOS: u64 = 400_000;
 const JITTER_NANOS: u64 = 200_000;
 /// How much later a replayed message arrives, at most.
 const REPLAY_NANOS: u64 = 5_000_000_000;
 
-/// What a link does.
+/// The state of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) enum LinkState {
     #[default]
     Open,
-    /// Loses everything.
+    /// Drops all messages.
     Cut,
-    /// Holds everything.
+    /// Holds back all messages.
     Clogged,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum LinkState {
 struct Link {
     state: LinkState,
     held: Vec<Packet>,
-    /// Messages under way.
+    /// Messages in flight.
     under_way: u32,
     /// When the last of them arrives.
     last: TrueTime,
@@ -72,7 +72,7 @@ impl Network {
         u32::try_from(self.at(from, to)).expect("few hosts")
     }
 
-    /// Decides about a message that is sent `now`.
+    /// Decides the fate of a message that is sent `now`.
     pub(crate) fn send(
         &mut self,
         now: TrueTime,
@@ -127,7 +127,7 @@ impl Network {
         link.state != LinkState::Cut
     }
 
-    /// A message is handled.
+    /// Records that a message was handled.
     pub(crate) fn hear(&mut self, now: TrueTime, from: usize, to: usize) {
         let at = self.at(from, to);
         self.links[at].heard = now;
@@ -138,7 +138,7 @@ impl Network {
         self.links[self.at(from, to)].heard
     }
 
-    /// A message that arrived waits for its receiver: it arrives once more.
+    /// Counts a message as in flight again, because it waits for its receiver and will be redelivered.
     pub(crate) fn keep(&mut self, from: usize, to: usize) {
         let at = self.at(from, to);
         self.links[at].under_way += 1;
@@ -163,12 +163,12 @@ impl Network {
         }
     }
 
-    /// What a link does.
+    /// The state of a link.
     pub(crate) fn state(&self, from: usize, to: usize) -> LinkState {
         self.links[self.at(from, to)].state
     }
 
-    /// Every link there is.
+    /// All links.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
         let hosts = self.hosts;
         (0..hosts).flat_map(move |from| (0..hosts).map(move |to| (from, to))).filter(|(from, to)| from != to)

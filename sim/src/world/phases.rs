@@ -1,4 +1,4 @@
-//! A run: faults, then a core of hosts that must get by alone, then everything healed.
+//! The phases of a run: faults, then a liveness phase in which only a core of hosts is healthy, then full healing.
 
 use std::{iter, time::Duration};
 
@@ -21,13 +21,13 @@ use crate::{
     trace::Kind,
 };
 
-/// A healed cluster has this long to have the same everywhere.
+/// A healed cluster has this long to converge.
 const HEALED_NANOS: TrueTime = 90_000_000_000;
 /// Members have this long to agree.
 const AGREED_NANOS: TrueTime = 60_000_000_000;
-/// Clients of the last phases do not think for long.
+/// The think time of clients in the final phases.
 const BRISK: Duration = Duration::from_millis(100);
-/// How often a last phase is looked at.
+/// How often a final phase polls its condition.
 const GLANCE_NANOS: TrueTime = 200_000_000;
 
 impl<M: StateMachine> World<M> {
@@ -46,26 +46,26 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Faults.
+    /// The fault phase.
     pub fn run_chaos(&mut self) {
         let until = self.now + super::network::nanos(self.profile.chaos);
         self.run_until(until);
     }
 
-    /// Only a core of hosts that holds a quorum of every group lives, undisturbed; it must serve.
+    /// The liveness phase: only a core of hosts with a quorum of every group is healthy, and it must serve.
     pub fn run_core(&mut self) {
         if self.violation.is_some() {
             return;
         }
         self.mend_all();
-        // What a stalled disk was given may fail yet: that must be known before hosts are left alone.
+        // A write on a stalled disk may still fail, which must be known before the core is drawn.
         (0..self.hosts.len()).for_each(|at| self.resume_disk(at));
         self.run_until(self.now);
         if self.violation.is_some() {
             return;
         }
         let Some(core) = self.draw_core() else {
-            // Only what disks lose can leave no quorum, and the atlas keeps that to a minority.
+            // Only data loss can destroy a quorum, and the atlas limits that to a minority.
             let what = format!("no set of sound hosts holds a quorum of every group: {}", self.describe());
             return self.fail(Check::Liveness, what);
         };
@@ -80,9 +80,9 @@ impl<M: StateMachine> World<M> {
                 self.break_for_good(at);
             }
         }
-        // Whoever was asking is left to give up, so that what follows is asked of the core.
+        // Only requests from now on count. Earlier ones may time out.
         self.clients.liveness = Liveness::since(self.now);
-        // A change of members may need voters that are not here.
+        // A membership change may need voters outside the core.
         self.operators = false;
         self.profile.think = self.profile.think.min(BRISK);
         self.insist = Some(Chooser::new(Seeded::new(0)));
@@ -95,7 +95,7 @@ impl<M: StateMachine> World<M> {
                 self.clients.liveness.check(groups, &format!("hosts {core:?}"), |_| self.describe());
             self.judge(verdict);
         }
-        // Nobody of the core is left behind, either.
+        // Every member of the core must catch up too.
         let marks: Vec<_> = self.ledgers.iter().map(|(&group, it)| (group, it.last().index)).collect();
         let is_behind = |world: &Self| world.first_behind(&core, &marks).is_some();
         if !self.run_to_deadline(AGREED_NANOS, is_behind)
@@ -125,7 +125,7 @@ impl<M: StateMachine> World<M> {
         })
     }
 
-    /// Everything works; every member must come to hold the same.
+    /// The healed phase, in which all members must converge.
     pub fn run_healed(&mut self) {
         if self.violation.is_some() {
             return;
@@ -136,7 +136,7 @@ impl<M: StateMachine> World<M> {
         self.heal_links();
         self.excluded.clear();
         self.operators = true;
-        // What is left to see does not need a load.
+        // The remaining checks need no load.
         self.profile.burst = 1;
         for at in 0..self.hosts.len() {
             self.heal(at);
@@ -153,7 +153,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Nobody asks for anything any more. Who restarts now hears of what is committed all the same.
+    /// May restart a host after clients have stopped. It must still learn what is committed.
     fn restart_at_rest(&mut self) {
         let drawn = self.choices.below(Topic::Core, 1, self.hosts.len() as u64 + 1);
         let Some(at) = drawn.checked_sub(1) else { return };
@@ -199,10 +199,10 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Looks for a sequential explanation of what the clients saw.
+    /// Checks the clients' history for linearizability.
     fn judge_history(&mut self) {
         let history = &self.clients.history;
-        // What the log holds and the machine refused had no effect.
+        // An entry that the machine refused had no effect.
         let effect = |place: usize| self.effect(place);
         let judgement = linearizability::check_guided::<M::Model>(history, linearizability::STEPS, &effect);
         match judgement {
@@ -236,12 +236,11 @@ impl<M: StateMachine> World<M> {
         self.rewake(at);
     }
 
-    /// A host outside the core is dead, or worse: it lives and its disk does not answer, it hears
-    /// nothing, is not heard, or neither.
+    /// Permanently breaks a host outside the core: it dies, its disk stalls, or it is cut off in one or both directions.
     fn break_for_good(&mut self, at: usize) {
         let number = self.hosts[at].number;
         let fate = self.choices.below(Topic::Core, number, 6);
-        // One that lives on may tell witnesses of what it alone holds.
+        // A surviving host could tell witnesses of entries that only it holds.
         if fate < 2 || self.relies_on_lone_copies() || self.hosts[at].damage != Damage::None {
             self.crash(at);
             self.excluded.insert(at);
@@ -270,7 +269,7 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, Some(at), || format!("hears nothing: {deaf}, is not heard: {mute}"));
     }
 
-    /// Hosts that together hold a quorum of every configuration that may be in force.
+    /// Hosts that together hold a quorum of every configuration that may be in effect.
     fn draw_core(&mut self) -> Option<Vec<usize>> {
         let Self { choices, hosts, in_force, .. } = self;
         let sound = (0..hosts.len()).filter(|&at| hosts[at].damage == Damage::None).collect();
@@ -315,7 +314,7 @@ impl<M: StateMachine> World<M> {
         process.applied(group)
     }
 
-    /// The replicas in a line each, for a message.
+    /// Describes each replica in a line, for an error message.
     pub(super) fn describe(&self) -> String {
         let mut text = String::new();
         for host in &self.hosts {

@@ -1,5 +1,4 @@
-//! What a picture of the run shows: roles, links and messages, told as they change. Nothing of it
-//! is made unless somebody reads.
+//! Trace lines for the report's timeline: changes of roles and links, and messages. They are only built if the trace is read.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::{
 };
 
 impl<M: StateMachine> World<M> {
-    /// Tells something that a picture shows.
+    /// Adds a line for the timeline.
     pub(super) fn show(&mut self, kind: Kind, at: usize, detail: Detail, text: impl FnOnce() -> String) {
         if self.trace.is_read() {
             let host = Some(self.hosts[at].number);
@@ -42,7 +41,7 @@ impl<M: StateMachine> World<M> {
         Detail::Role { group, role, term: report.term }
     }
 
-    /// Tells the role that a replica begins with.
+    /// Traces the initial role of each replica.
     pub(super) fn show_first_roles(&mut self, at: usize) {
         if !self.trace.is_read() {
             return;
@@ -55,7 +54,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Tells that a link changes from one state to another.
+    /// Traces a change of a link's state.
     pub(super) fn show_link(&mut self, (from, to): (usize, usize), before: LinkState, after: LinkState) {
         if before == after || !self.trace.is_read() {
             return;
@@ -70,14 +69,14 @@ impl<M: StateMachine> World<M> {
         self.show(Kind::Link, from, detail, || format!("its link to host {other} {word}"));
     }
 
-    /// Tells that a message does not arrive: its link is cut, or its receiver gone.
+    /// Traces a message that is lost to a cut link or a dead receiver.
     pub(super) fn show_lost(&mut self, event: &Event<M>) {
         if let Event::Deliver { from, to, sent, packet, .. } = event {
             self.show_packet(Kind::Lost, (*from, *to), *sent, packet);
         }
     }
 
-    /// Tells that a message arrives, or was lost.
+    /// Traces a delivered or lost message.
     pub(super) fn show_packet(
         &mut self,
         kind: Kind,
@@ -128,7 +127,7 @@ fn detail_of(GroupMessage { group, message }: &GroupMessage) -> Detail {
     Detail::Message { group: Some(*group), term: message.term, of }
 }
 
-/// A message in words.
+/// Describes a message.
 fn told(GroupMessage { group, message }: &GroupMessage) -> String {
     let Message { from, to: _, term, body } = message;
     let said = match body {

@@ -1,4 +1,4 @@
-//! Checks of what the core of a process does, on the way to the host layer.
+//! Checks the outputs of a process's core before they reach the host layer.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use crate::{
 };
 
 impl<M: StateMachine> World<M> {
-    /// Looks at one group's replica after a step that may have moved it.
+    /// Checks one group's replica after a step that may have changed it.
     pub(super) fn look_at_group(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let Some(process) = &mut host.process else { return };
@@ -47,7 +47,7 @@ impl<M: StateMachine> World<M> {
         });
         let verdict = hosted.marks.look(group, replica, applied, hosted.start);
         let answered = hosted.answers.look(group, replica, host.clock.now(self.now).monotonic);
-        // Whatever its role: a leader that commits its own removal is none any more after that step.
+        // The role is ignored, because a leader that commits its own removal steps down in the same step.
         let decided = self.decided.entry(group).or_default();
         let before = std::mem::replace(decided, replica.commit().max(*decided));
         let committed = (leads && replica.commit() > before).then(|| {
@@ -64,7 +64,7 @@ impl<M: StateMachine> World<M> {
             let holds = |voter| {
                 match self.host_of(group, voter) {
                     Some(host) => self.hosts[host].holds(group, position),
-                    // It held it when it was counted.
+                    // A wiped replica counts if it held the entry at the time.
                     None => self
                         .lost
                         .get(&(group, voter))
@@ -76,7 +76,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A process has looked at its clock: nobody may wait too long for a successor.
+    /// Checks after a tick that no leadership transfer is overdue.
     pub(super) fn look_at_transfers(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         let now = host.clock.now(self.now).monotonic;
@@ -99,7 +99,7 @@ impl<M: StateMachine> World<M> {
             self.orphans.remove(&(at, group));
             return;
         }
-        // What it misses while it stands still is nobody's fault, nor is what the dead are heard to say late.
+        // Count from the end of a pause, or from the dead leader's last late message.
         let awake = host.paused_until.max(host.timers_from);
         let leader = report.leader.and_then(|leader| self.host_of(group, leader));
         let heard = leader.map_or(0, |leader| self.network.heard(leader, at));
@@ -118,7 +118,7 @@ impl<M: StateMachine> World<M> {
         process.and_then(|process| process.node().replica(group)).is_some_and(leads)
     }
 
-    /// A leader is compared with all others that believe to lead its group.
+    /// Checks a leader's lease against the other replicas of its group.
     fn check_leases(&mut self, at: usize, group: GroupId) {
         if self.profile.clock.lease.is_none() {
             return;
@@ -132,7 +132,7 @@ impl<M: StateMachine> World<M> {
         if stepped.0.role().role != RoleKind::Leader {
             return self.judge(kept);
         }
-        // Who is down, or gone, helps nobody; a restart waits out what was promised before.
+        // A dead replica cannot vote, and after a restart it waits out its earlier promise.
         let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != at);
         let others = others.filter_map(|(_, host)| host.replica(group, self.now));
         let verdict = lease::held(group, stepped, others);
@@ -166,14 +166,14 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A leader announces a silence.
+    /// Checks a leader's announcement of hibernation.
     fn check_hibernation(&mut self, at: usize, group: GroupId, message: &Message) {
         let Some(process) = &self.hosts[at].process else { return };
         let (Some(replica), Some(hosted)) = (process.node().replica(group), process.groups.get(&group))
         else {
             return;
         };
-        // A clock that jumps or runs fast makes somebody look gone who is not.
+        // A clock that jumps or runs fast can make a live follower look dead.
         let answered = hosted.answered.get(&message.to).copied().unwrap_or_default();
         let is_gone =
             || self.now - answered >= nanos(self.profile.election) / 2 || self.profile.clock.jumps > 0;
@@ -181,7 +181,7 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    /// Takes note of a request, or of what became of one.
+    /// Records a request, or its progress.
     pub(super) fn owe(&mut self, at: usize, group: GroupId, note: impl FnOnce(&mut Answers)) {
         let process = self.hosts[at].process.as_mut();
         if let Some(hosted) = process.and_then(|process| process.groups.get_mut(&group)) {
@@ -189,7 +189,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Takes note of an answer.
+    /// Records an answer.
     pub(super) fn note(&mut self, at: usize, group: GroupId, note: impl FnOnce(&mut Answers) -> Verdict) {
         let hosted = self.hosts[at].process.as_mut().and_then(|process| process.groups.get_mut(&group));
         let verdict = hosted.map_or(Ok(()), |hosted| note(&mut hosted.answers));
@@ -244,7 +244,7 @@ impl<M: StateMachine> World<M> {
         let witness = self.is_witness_host(at);
         let host = &mut self.hosts[at];
         let process = host.process.as_mut().expect("it has just been stepped");
-        // A damaged log takes nothing.
+        // A damaged log accepts no writes.
         let Some(write) = process.engine.queued_writes().get(queued) else { return };
         self.in_force.get_mut(&group).expect("every group has members").wrote(&write.entries);
         host.asked.insert(group, token);
@@ -266,7 +266,7 @@ impl<M: StateMachine> World<M> {
         process.queued.push(Submitted { group, token, asked: host.clock.now(self.now).monotonic });
         let aimed = 20 * self.profile.process.aimed_crashes;
         if installs && self.choices.chance(Topic::AimAtWrite, self.hosts[at].number, aimed) {
-            // Killed between the log's record of a snapshot and the state that it stands for.
+            // Kill it after the log has recorded a snapshot, but before the state is installed.
             let life = self.hosts[at].life;
             self.agenda.plan(self.now + AIMED_NANOS, Event::Kill { host: at, life });
         }
@@ -395,8 +395,8 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    /// Whether the members in force at a host are those of its log, where that is known to be the one
-    /// that is committed: it begins there, or has the committed entry.
+    /// Checks a host's configuration against its log, if that log is known to match the committed one: it begins there, or has the
+    /// committed entry.
     pub(super) fn check_members(&mut self, at: usize, group: GroupId) {
         let Some(ConfigurationEntry { index, configuration }) = self.configurations.get(&(at, group)) else {
             return;
@@ -450,7 +450,7 @@ impl<M: StateMachine> World<M> {
             let verdict = member_changes::promoted(group, &before, members, holds);
             self.judge(verdict);
             let verdict = member_changes::within_reach(group, &before, members, |voter| {
-                // Of one that was lost it is not known when that was noticed.
+                // It is unknown when the leader noticed the loss of a wiped voter.
                 self.host_of(group, voter).is_none_or(|other| other == at || self.was_heard(other, at))
             });
             self.judge(verdict);
@@ -462,14 +462,14 @@ impl<M: StateMachine> World<M> {
         self.show(Kind::Members, at, role, || format!("{group} has members {members:?}"));
     }
 
-    /// Whether a leader may still take a host for one that answers, if it took its time.
+    /// Whether a leader may still consider a host reachable, with a generous margin.
     fn was_heard(&self, from: usize, by: usize) -> bool {
         let (election, hibernation) = (self.profile.election, self.profile.hibernation);
         let patience = 2 * election + hibernation.unwrap_or_default() + Duration::from_secs(1);
         self.now <= self.network.heard(from, by) + nanos(patience)
     }
 
-    /// A host hears that another one's connections are closed.
+    /// Notifies a host that another one's connections closed.
     pub(super) fn close(&mut self, at: usize, peer: PeerId) {
         let follows = |process: &Process<M>, group| {
             let leader = process.node().replica(group)?.role().leader?;
@@ -488,7 +488,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A process that has just done something others must learn may die at once.
+    /// May kill a process right after a step that others must learn of.
     fn maybe_end(&mut self, at: usize, topic: Topic) {
         let (number, life) = (self.hosts[at].number, self.hosts[at].life);
         if self.choices.chance(topic, number, self.profile.process.aimed_crashes) {
@@ -497,7 +497,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Trouble that follows an election at once: the new leader dies, or is asked for other members.
+    /// May inject a fault right after an election: the new leader dies, or gets a membership change.
     fn after_election(&mut self, at: usize, group: GroupId) {
         self.maybe_end(at, Topic::Elected);
         let (number, life) = (self.hosts[at].number, self.hosts[at].life);
@@ -508,7 +508,7 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// A crash that is aimed at a write under way comes this much later.
+/// The delay of a crash that is aimed at a write in flight.
 const AIMED_NANOS: u64 = 90_000;
-/// What follows an election at once comes this much later at most.
+/// The maximum delay of a fault that follows an election.
 const MOMENTS_NANOS: u64 = 3_000_000;

@@ -1,5 +1,5 @@
-//! Where replicas live, as far as nodes are told. Who is lost, or not needed any more, may be no longer listed, and others
-//! may hear of any change late.
+//! Routing tables, which tell nodes where replicas live. Lost or unneeded replicas may be removed from them, and any update may arrive
+//! late.
 
 use kotoba_db_cluster::{
     multiraft::Routes,
@@ -12,13 +12,13 @@ use crate::{
     trace::Kind,
 };
 
-/// How late a node hears of a change at most.
+/// The maximum delay of an update.
 const LATE_NANOS: TrueTime = 2_000_000_000;
-/// Chance that somebody who is not needed any more is looked for when operators look after a group.
+/// Chance that an operator's round looks for unneeded replicas.
 const NEEDLESS: u32 = 100;
 
 impl<M: StateMachine> World<M> {
-    /// Which peer each replica of a group lives on, as far as that is listed.
+    /// The peer of each listed replica of a group.
     pub(super) fn routes(&self, group: GroupId) -> Routes {
         let listed = |(replica, _): &&(ReplicaId, _)| !self.unlisted.contains(&(group, *replica));
         self.places[&group].iter().filter(listed).copied().collect()
@@ -37,7 +37,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A process is told where replicas live now.
+    /// Gives a process the current routing table.
     pub(super) fn hear_routes(&mut self, at: usize) {
         let groups: Vec<_> = self.places.keys().copied().collect();
         for group in groups {
@@ -53,8 +53,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// A replica is lost or not needed any more: it may be no longer listed, unless others may have to have something back
-    /// from it.
+    /// May remove a lost or unneeded replica from the routing tables, unless its group has corrupted entries to repair.
     pub(super) fn maybe_unlist(&mut self, group: GroupId, replica: ReplicaId) {
         let is_chosen = self.choices.chance(Topic::Listed, group.0, self.profile.administration.unlisted);
         let may_give = self.hosts.iter().any(|host| host.spoilt.iter().any(|(of, _)| *of == group));
@@ -65,7 +64,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Looks for replicas that are in no group any more, whoever leads.
+    /// Unlists replicas that are in no configuration that may be in effect.
     pub(super) fn forget_needless(&mut self) {
         if self.profile.administration.unlisted == 0 || !self.choices.chance(Topic::Listed, 0, NEEDLESS) {
             return;

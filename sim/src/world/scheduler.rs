@@ -146,7 +146,7 @@ impl<M: StateMachine> World<M> {
                     self.note_start(at, *group, index);
                     self.situations.count(Situation::WitnessMovedOn);
                 }
-                // So reports overtake each other.
+                // This reorders completions.
                 self.lateness(at)
             }
             (_, Some(Input::GatherFailed { .. })) => {

@@ -1,5 +1,4 @@
-//! Disks that spoil what is in an entry, on as many hosts as there are but one for each entry: replicas have it back from
-//! each other, and nobody is replaced.
+//! Corrupts entry payloads, on all hosts but one at most. Replicas must repair them from their peers, without being replaced.
 
 use kotoba_db_cluster::{
     host::engine::Retention,
@@ -15,7 +14,7 @@ use super::{World, event::Event, host::Damage};
 use crate::{check::Check, choice::Topic, machine::StateMachine, situations::Situation, trace::Kind};
 
 impl<M: StateMachine> World<M> {
-    /// Spoils an entry here and, mostly, others elsewhere.
+    /// Corrupts entries on this host, and usually on others too.
     pub(super) fn spoil(&mut self, first: usize) {
         let hosts = self.hosts.len();
         let more = self.choices.below(Topic::Spoil, 0, hosts as u64);
@@ -46,7 +45,7 @@ impl<M: StateMachine> World<M> {
                 .for_each(|other| self.forget_log(other, group));
         }
         if std::mem::replace(&mut self.hosts[at].damage, Damage::Spoilt) == Damage::None {
-            // Found by a restart, mostly.
+            // Usually a restart finds it.
             let wait = self.choices.below(Topic::Spoil, number, SPOILT_LIFE);
             let life = self.hosts[at].life;
             self.agenda.plan(self.now + wait, Event::Kill { host: at, life });
@@ -73,18 +72,18 @@ impl<M: StateMachine> World<M> {
         self.say(Kind::Fault, Some(at), || format!("{group}: what is in {position} is spoilt"));
     }
 
-    /// A host makes its state durable, and forgets the whole log that led to it.
+    /// Makes a host's state durable, and compacts its whole log up to there.
     pub(super) fn forget_log(&mut self, at: usize, group: GroupId) {
         let host = &mut self.hosts[at];
         let process = host.process.as_mut().filter(|_| host.paused_until <= self.now);
         let Some(process) = process else { return };
         let Some(copy) = process.copy_of(group) else { return };
-        // What was being made durable is older.
+        // A flush in progress would cover an older state.
         process.groups.entry(group).and_modify(|hosted| hosted.flushing = None);
         self.compact(at, group, copy, Retention { entries: 0, keep_bytes: 0, most_bytes: u64::MAX });
     }
 
-    /// A command that a host's log holds, so many entries before the last, and not in its last batch.
+    /// A command in a host's log, `back` entries before the last, and not in its last batch.
     pub(super) fn entry_to_spoil(&self, at: usize, group: GroupId, back: u64) -> Option<(Position, Place)> {
         let host = &self.hosts[at];
         let process = host.process.as_ref()?;
@@ -103,8 +102,8 @@ impl<M: StateMachine> World<M> {
         (older && is_command && !known && index > start.position.index).then_some((position, place))
     }
 
-    /// Whether an entry may be spoilt: where all that the host holds may be lost, or another member has it, or the state
-    /// behind it, and nobody's disk has lost more.
+    /// Whether an entry may be corrupted: either the host's whole disk is expendable, or another member has the entry or a later state and
+    /// no disk has worse damage.
     pub(super) fn may_spoil(&self, at: usize, group: GroupId, position: Position) -> bool {
         if self.may_harm(at) {
             return true;
@@ -118,7 +117,7 @@ impl<M: StateMachine> World<M> {
             let host = &self.hosts[other];
             let member = host.groups.get(&group).is_some_and(|stored| members.is_member(stored.replica));
             let held = host.process.as_ref().and_then(|process| process.storage.log.writer.durable(group));
-            // A log that begins behind it has a state with its effect.
+            // A log that begins after the entry has a state that includes it.
             let held = held.is_some_and(|(_, start, entries)| {
                 start.position.index >= position.index || entries.holds(position)
             });
@@ -129,12 +128,12 @@ impl<M: StateMachine> World<M> {
         members.witnesses.is_empty() && all_there && only_spoilt && (0..self.hosts.len()).any(has_it)
     }
 
-    /// Whether something is spoilt that is not back yet.
+    /// Whether any corrupted entry is still unrepaired.
     pub(super) fn any_spoilt(&self) -> bool {
         self.hosts.iter().any(|host| matches!(host.damage, Damage::Spoilt | Damage::Mending))
     }
 
-    /// A process met what is spoilt: the next one knows all of it when it begins.
+    /// Restarts a process that ran into corruption, so that recovery finds all of it.
     pub(super) fn restart_spoilt(&mut self, at: usize) {
         if self.hosts[at].damage == Damage::Spoilt {
             let life = self.hosts[at].life;
@@ -142,18 +141,18 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// Takes note where a host has back all that it lacked.
+    /// Records when a host has repaired all its corrupted entries.
     pub(super) fn look_for_mended(&mut self, at: usize) {
         let host = &self.hosts[at];
         let Some(process) = host.process.as_ref().filter(|_| host.damage == Damage::Mending) else { return };
-        // One that was removed is told nothing any more.
+        // A removed replica gets no more repairs.
         let counts = |group: GroupId, id| {
             self.wanted[&group].contains(&id) || !self.in_force[&group].are(|members| !members.is_member(id))
         };
         let lacks = |(group, replica): (GroupId, &Replica)| {
             replica.lacking().next().is_some() && counts(group, replica.id())
         };
-        // What is on its way to the disk may be lost with it, and what it refused is not there.
+        // A pending write may still be lost, and a failed one is not on disk.
         let is_written = |(group, _): &(GroupId, Position)| {
             let has_failed =
                 process.node().replica(*group).is_some_and(|it| it.role().role == RoleKind::Faulted);
@@ -169,7 +168,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// All that is spoilt must come back when everything works, whoever leads.
+    /// Without faults, all corrupted entries must be repaired under any leader.
     pub(super) fn mend_all(&mut self) {
         if !self.any_spoilt() || self.violation.is_some() {
             return;
@@ -196,13 +195,13 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// Entries spoilt on a host at once, at most.
+/// The maximum number of entries corrupted on a host at once.
 const SPOILT_TOGETHER: u64 = 4;
 /// How far before the last entry they are.
 const SPOILT_BEHIND: u64 = 8;
-/// A process whose disk spoilt something lives on this long at most.
+/// The longest time for which a process runs on after a corruption.
 const SPOILT_LIFE: u64 = 200_000_000;
-/// Everything is back within this time.
+/// The deadline for all repairs.
 const MENDED_NANOS: u64 = 60_000_000_000;
-/// How often that is looked at.
+/// How often the repairs are polled.
 const LOOKED_EVERY: u64 = 200_000_000;

@@ -1,4 +1,4 @@
-//! The disk of a process: one batch at a time, and everything that waits becomes the next one.
+//! A process's log disk, with group commit: it writes one batch at a time, and all waiting writes form the next.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ impl<M: StateMachine> World<M> {
         }
     }
 
-    /// The disk has written a batch, or has not.
+    /// Completes a batch, successfully or not.
     pub(super) fn disk_done(&mut self, at: usize, number: u64) {
         let host = &mut self.hosts[at];
         if host.stalled_until > self.now {
@@ -129,7 +129,7 @@ impl<M: StateMachine> World<M> {
                 let wait = self.choices.below(Topic::Down, number, nanos(FAULTED_LIFE));
                 self.agenda.plan(self.now + wait, Event::Kill { host: at, life });
             }
-            // It writes again what stands behind an entry that it has back, and some of that was spoilt since it began.
+            // A repair rewrites the entries after the repaired one, and some of those were corrupted since the process started.
             Some(WriteError::Damaged(_)) if !self.hosts[at].spoilt.is_empty() => {
                 self.agenda.plan(self.now, Event::Kill { host: at, life });
             }
@@ -161,7 +161,7 @@ impl<M: StateMachine> World<M> {
         self.judge(verdict);
     }
 
-    /// Remembers a token that is reported now: it may be reported once more.
+    /// Keeps a completed write's token, for duplicate completions.
     pub(super) fn remember(&mut self, at: usize, group: GroupId, token: WriteToken) {
         let old = &mut self.hosts[at].old_tokens;
         old.push_back((group, token));
@@ -176,7 +176,7 @@ pub(super) const OLD_TOKENS_MAX: usize = 8;
 
 /// Batches before the last one that are remembered.
 const BATCHES_BEFORE_MAX: usize = 4;
-/// Chance that a write is met by a completion of an earlier life.
+/// Chance that a completion from an earlier incarnation arrives during a write.
 const STALE_COMPLETIONS: u32 = 100;
 
 /// What kind of batch these writes make.

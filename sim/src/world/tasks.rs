@@ -153,7 +153,7 @@ impl<M: StateMachine> World<M> {
                     (Outcome::Snapshot(_, SnapshotOutcome::ChunkRead(file, _, Err(_))), _) => {
                         self.count_failed_read(at, file.path());
                     }
-                    // The layer survives a state machine that panics, but its author must hear of it.
+                    // The layer survives a state machine that panics, but its author must be told.
                     (Outcome::Snapshot(_, SnapshotOutcome::Saved(Err(error))), _)
                         if error.contains("panicked") =>
                     {

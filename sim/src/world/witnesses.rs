@@ -1,4 +1,4 @@
-//! Hosts that are witnesses, and what is left to rely on where they vote.
+//! Witness hosts, and the availability of groups in which they vote.
 
 use kotoba_db_cluster::raft::{Configuration, ConfigurationChange, GroupId, Position, ReplicaId, RoleKind};
 
@@ -12,11 +12,11 @@ use crate::{
     machine::StateMachine,
 };
 
-/// Chance that an operator who looks after a group thinks otherwise about lone copies.
+/// Chance that an operator's round toggles whether a group accepts lone copies.
 const SECOND_THOUGHTS: u32 = 20;
 
 impl<M: StateMachine> World<M> {
-    /// Whether all replicas of a host are witnesses: the last of those there are at the beginning may be.
+    /// Whether a host's replicas are witnesses. Only the last of the initial hosts can be.
     pub(super) fn is_witness_host(&self, at: usize) -> bool {
         let hosts = self.profile.hosts as usize;
         (hosts - self.profile.witnesses as usize..hosts).contains(&at)
@@ -38,12 +38,12 @@ impl<M: StateMachine> World<M> {
         Configuration { voters, witnesses, lone_copy, ..Configuration::default() }
     }
 
-    /// Whether a group can consist of these voters, and maybe one `more` here, whatever it thinks of lone copies by then.
+    /// Whether these voters, plus optionally a new one on the host `more`, are valid under any lone-copy setting that may be in effect.
     pub(super) fn can_consist_of(&self, group: GroupId, voters: &[ReplicaId], more: Option<usize>) -> bool {
         let lone_copy = self.in_force[&group].are(|members| members.lone_copy);
         let mut members = Configuration { lone_copy, ..self.members_of(group, voters) };
         if more.is_some_and(|at| self.is_witness_host(at)) {
-            // Its number comes behind all others.
+            // The new replica's id sorts after all others.
             let new = ReplicaId(u64::MAX);
             members.voters.push(new);
             members.witnesses.push(new);
@@ -51,15 +51,13 @@ impl<M: StateMachine> World<M> {
         members.check().is_ok()
     }
 
-    /// Whether one of the groups is content with one copy of what is in its entries. Then a full replica that is lost
-    /// may be missed.
+    /// Whether any group commits with a single full copy, so that losing a full replica may lose entries.
     pub(super) fn relies_on_lone_copies(&self) -> bool {
         let content = |members: &Configuration| members.lone_copy && !members.witnesses.is_empty();
         self.profile.witnesses > 0 && self.in_force.values().any(|members| !members.are(|it| !content(it)))
     }
 
-    /// An operator accepts lone copies from now on, or does not any more. Nobody does where a disk was harmed that the
-    /// group could not miss then.
+    /// May toggle whether a group accepts lone copies, unless it could then not recover from existing disk damage.
     pub(super) fn maybe_think_again(&mut self, at: usize, group: GroupId) {
         if self.profile.witnesses == 0
             || self.calm
@@ -83,7 +81,7 @@ impl<M: StateMachine> World<M> {
     }
 }
 
-/// Whether hosts that hold a quorum of a group can go on, for all that witnesses know.
+/// Whether hosts with a quorum of a group can make progress, given what its witnesses have recorded.
 pub(super) fn can_go_on<M: StateMachine>(
     hosts: &[Host<M>],
     core: &[usize],
@@ -98,9 +96,9 @@ pub(super) fn can_go_on<M: StateMachine>(
     match Copies::of(members, |voter| full.clone().any(|(_, replica)| replica == voter)) {
         Copies::Enough => true,
         Copies::TooFew => false,
-        // Those that are missing may tell witnesses of more.
+        // The missing replicas may tell witnesses of later entries.
         Copies::Doubtful if !members.lone_copy => false,
-        // Whoever holds most of those that can lead must be let by a majority.
+        // The full replica with the longest log must be electable by a majority.
         Copies::Doubtful => {
             let most = full.map(|(at, _)| last_of(&hosts[at], group, false)).max_by_key(order);
             let lets = |voter: &ReplicaId| {
@@ -123,7 +121,7 @@ fn order(position: &Position) -> (u64, u64) {
     (position.term.0, position.index.0)
 }
 
-/// Where the log of a host's replica ends. Of what a crash may have torn `most` or least counts.
+/// The last position in a host's log. `most` selects whether entries that a crash may have torn count.
 fn last_of<M: StateMachine>(host: &Host<M>, group: GroupId, most: bool) -> Position {
     if let Some(process) = &host.process
         && let Some(replica) = process.node().replica(group)

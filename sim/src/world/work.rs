@@ -3,11 +3,11 @@
 use super::World;
 use crate::{check::Check, machine::StateMachine};
 
-/// Steps of one run, at most.
+/// The maximum number of steps in a run.
 const STEPS_MAX: u64 = 2_000_000;
-/// Or so many for each operation, where clients are that busy. One takes about five.
+/// The limit for each operation, in runs with very busy clients. One takes about five.
 const STEPS_PER_OPERATION_MAX: u64 = 20;
-/// Steps and outputs of cores while simulated time stands still, at most.
+/// The maximum number of steps and core outputs without simulated time advancing.
 const WORK_PER_INSTANT_MAX: u64 = 200_000;
 
 impl<M: StateMachine> World<M> {

@@ -1,5 +1,5 @@
-//! Reads that ask no majority rest on a bound on clocks. Where clocks break it, such reads must be seen to fail; reads
-//! that a majority confirms never do.
+//! Lease reads assume bounded clock error. They must be seen to fail if clocks break that bound, while reads that a quorum confirms never
+//! do.
 
 use kotoba_db_cluster::raft::LeaseKind;
 use kotoba_sim::{
@@ -12,7 +12,7 @@ use kotoba_sim::{
     world::World,
 };
 
-/// What a run's leases rest on, and which check failed.
+/// A run's kind of lease, and the check that failed.
 fn run(seed: u64, clocks: Clocks) -> (Option<LeaseKind>, Option<Check>) {
     let setup = Setup { clocks, ..Setup::default() };
     let mut world =
@@ -40,7 +40,7 @@ fn clocks_that_drift_too_far_break_leases_and_nothing_else() {
 
 #[test]
 fn a_false_time_of_day_breaks_inherited_reads_and_nothing_else() {
-    // About one seed in 17 shows it; here they stand close together, as the core is now.
+    // About one seed in 17 shows it. With the current core, such seeds are dense in this range.
     let failed: Vec<_> = (136..400).filter_map(|seed| run(seed, Clocks::FalseWall).1).take(3).collect();
     assert_eq!(failed, [Check::ReadIndex; 3]);
 }

@@ -1,4 +1,4 @@
-//! Cutting a history into parts that can be judged apart, and into beginnings.
+//! Splits a history into independently checkable partitions, and into prefixes.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ pub(super) struct Part<'h, M: Model> {
 
 /// One operation, as a search sees it.
 pub(super) struct Call<'h, M: Model> {
-    /// Its place in the history.
+    /// Its position in the history.
     pub(super) at: usize,
     pub(super) operation: &'h M::Operation,
     pub(super) invoked: TrueTime,
-    /// `None`: it takes effect at any time behind its call, or never.
+    /// `None`: it takes effect at any time after its invocation, or never.
     pub(super) answered: Option<Answered<'h, M>>,
-    /// Where it stands in the log, as far as that is known: a hint.
+    /// Its log index, if known. This is only a hint.
     pub(super) effect: Option<Index>,
 }
 
@@ -46,12 +46,12 @@ impl<M: Model> Clone for Answered<'_, M> {
 }
 
 impl<M: Model> Call<'_, M> {
-    /// A read that was never answered says nothing.
+    /// An unanswered read constrains nothing.
     fn matters(&self) -> bool {
         self.answered.is_some() || !M::is_read(self.operation)
     }
 
-    /// Nothing says that it ever took effect.
+    /// Whether there is no evidence that it took effect.
     pub(super) fn is_a_guess(&self) -> bool {
         self.answered.is_none() && self.effect.is_none()
     }
@@ -65,7 +65,7 @@ pub(super) fn parts<'h, M: Model>(
     let mut parts = BTreeMap::<_, Vec<Call<'_, M>>>::new();
     for (at, operation) in history.operations.iter().enumerate() {
         let (answered, effect) = match &operation.end {
-            // A repeat may have been answered, whose place is behind the one that counts.
+            // The answer may be that of a duplicate, whose index is after the one that took effect.
             End::Answered { at: ended, answer, index } => {
                 (Some(Answered { at: *ended, answer }), effect(at).or(Some(*index)))
             }
@@ -84,17 +84,16 @@ pub(super) fn parts<'h, M: Model>(
 }
 
 impl<M: Model> Part<'_, M> {
-    /// The calls in the order of the log, as far as it is known; a read stands behind the writes it
-    /// was answered after. Only a guess, but a good one.
+    /// The calls in log order, as far as it is known, with each read after the writes that it saw. This is a heuristic.
     pub(super) fn order_of_the_log(&self) -> Vec<usize> {
         let known = |at: &usize| self.calls[*at].effect.is_some();
         let mut order: Vec<usize> = (0..self.calls.len()).filter(known).collect();
-        // Where the log does not tell them apart they stay in the order they were called.
+        // Ties stay in invocation order.
         order.sort_by_key(|&at| (self.calls[at].effect, M::is_read(self.calls[at].operation)));
         order
     }
 
-    /// Whether this order of calls explains every answer: what a search found is looked at again.
+    /// Whether this order is a valid linearization. It double-checks the result of a search.
     pub(super) fn is_explained_by(&self, order: &[usize]) -> bool {
         let mut left: Vec<Option<&Call<'_, M>>> = self.calls.iter().map(Some).collect();
         let (mut state, mut latest_call) = (M::default(), 0);
@@ -105,7 +104,7 @@ impl<M: Model> Part<'_, M> {
             latest_call = latest_call.max(call.invoked);
             let answer = state.step(call.operation);
             let fits = call.answered.as_ref().is_none_or(|answered| {
-                // Nothing that was called behind this answer stands before it.
+                // No call that was invoked after this response may precede it.
                 *answered.answer == answer && answered.at >= latest_call
             });
             if !fits {
@@ -116,7 +115,7 @@ impl<M: Model> Part<'_, M> {
     }
 }
 
-/// Places in `calls` of those that were answered, in the order of their answers.
+/// The positions in `calls` of the answered calls, in response order.
 pub(super) fn by_answer<M: Model>(calls: &[Call<'_, M>]) -> Vec<usize> {
     let mut answered: Vec<(TrueTime, usize)> =
         calls.iter().enumerate().filter_map(|(at, call)| Some((call.answered.as_ref()?.at, at))).collect();
@@ -124,7 +123,7 @@ pub(super) fn by_answer<M: Model>(calls: &[Call<'_, M>]) -> Vec<usize> {
     answered.into_iter().map(|(_, at)| at).collect()
 }
 
-/// The calls as they were known when the last of these answers came: later ones had not come.
+/// The prefix of the history that ends with the last of these responses.
 pub(super) fn beginning<'h, M: Model>(calls: &[Call<'h, M>], answers: &[usize]) -> Vec<Call<'h, M>> {
     let end = answers.last().and_then(|&last| calls[last].answered.as_ref()).map_or(0, |last| last.at);
     let mut known: Vec<_> = calls.iter().map(|call| Call { answered: None, ..call.clone() }).collect();

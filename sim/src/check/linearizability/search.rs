@@ -1,9 +1,8 @@
 //! The search for an order (see the [module](super)).
 //!
-//! An operation of unknown outcome is never forced to take effect, so that a search that lets it do
-//! so in vain would go on to try all orders of all such operations. So there are rounds, which bound
-//! how many of them take effect in a row. Each may use a part of the steps; only a round that was
-//! not held back by its bound can say that there is no order.
+//! An operation of unknown outcome never has to take effect, so a wrong guess could make the search try all orders of all such operations.
+//! The search therefore deepens iteratively: each round bounds how many of them take effect in a row, and gets a share of the steps. Only a
+//! round that never hit its bound can prove that there is no order.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +13,9 @@ use super::{
     part::{Call, by_answer},
 };
 
-/// What came of a search.
+/// The result of a search.
 pub(super) enum Searched<M> {
-    /// An order that explains all answers: places in the calls.
+    /// A linearization, as positions in the calls.
     Explained(Vec<usize>),
     /// There is none.
     Stuck(Stuck<M>),
@@ -24,13 +23,13 @@ pub(super) enum Searched<M> {
     OutOfSteps,
 }
 
-/// As far as a search came: the order that accounts for the most answers.
+/// The furthest that a search got: the order that accounts for the most responses.
 pub(super) struct Stuck<M> {
-    /// Places in the calls.
+    /// Positions in the calls.
     pub(super) order: Vec<usize>,
-    /// The state behind it.
+    /// The state after that order.
     pub(super) state: M,
-    /// The calls of which one would have to come next: places in the calls.
+    /// The positions of the calls of which one would have to come next.
     pub(super) candidates: Vec<usize>,
 }
 
@@ -52,19 +51,19 @@ pub(super) fn search<M: Model>(calls: &[Call<'_, M>], steps: u64) -> Searched<M>
 
 /// The bounds of the rounds.
 const UNKNOWN_IN_A_ROW: [usize; 4] = [1, 2, 4, usize::MAX];
-/// A round with a bound may use one in so many of the steps that are left.
+/// A bounded round may use the remaining steps divided by this.
 const ROUND_SHARE: u64 = 4;
 
 struct Round<'c, 'h, M: Model> {
     calls: &'c [Call<'h, M>],
     events: Events,
-    /// What is placed, in order.
+    /// The calls linearized so far, in order.
     order: Vec<usize>,
     placed: Placed,
     unanswered_for: usize,
     seen: BTreeSet<(Placed, u64)>,
     best: Option<((usize, usize), Stuck<M>)>,
-    /// Those that are left.
+    /// The remaining steps.
     steps: u64,
     unknown_in_a_row_max: usize,
     was_held_back: bool,
@@ -78,7 +77,7 @@ struct Level<M> {
     tried: usize,
     /// How many operations at the end of the order took effect without a known reason.
     unknown_in_a_row: usize,
-    /// The last place in the log that the order has come to.
+    /// The highest log index that the order has reached.
     log: Option<Index>,
 }
 
@@ -121,7 +120,7 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
             if let Some(state) = self.place(level, call) {
                 let unknown_in_a_row =
                     if self.calls[call].is_a_guess() { level.unknown_in_a_row + 1 } else { 0 };
-                // A read may fit before its place.
+                // A read may fit earlier than its log index.
                 let is_read = M::is_read(self.calls[call].operation);
                 let log = if is_read { level.log } else { level.log.max(self.calls[call].effect) };
                 levels.push(self.level(state, unknown_in_a_row, log));
@@ -130,7 +129,7 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
         Searched::Explained(std::mem::take(&mut self.order))
     }
 
-    /// Places a call next, where its answer is the one that was given and this leads to something new.
+    /// Linearizes a call next, if its answer matches and the resulting configuration is new.
     fn place(&mut self, level: &mut Level<M>, at: usize) -> Option<M> {
         let call = &self.calls[at];
         if call.is_a_guess() && level.unknown_in_a_row == self.unknown_in_a_row_max {
@@ -142,11 +141,10 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
         let is_read = M::is_read(call.operation);
         match &call.answered {
             Some(answered) if *answered.answer != answer => return None,
-            // A read that fits changes nothing for the others, so that placing it later explains
-            // nothing that placing it now does not.
+            // A matching read does not affect other calls, so placing it later gains nothing.
             Some(_) if is_read => level.tried = level.candidates.len(),
             Some(_) => {}
-            // Nobody needs an effect that is none.
+            // An unanswered call that changes nothing need not be placed.
             None if state.digest() == level.digest => return None,
             None => {}
         }
@@ -169,15 +167,14 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
     }
 
     fn level(&self, state: M, unknown_in_a_row: usize, log: Option<Index>) -> Level<M> {
-        // Reads first, because they are placed for good; then in the order of the log, as far as
-        // it is known; other effects that nobody was told of only where nothing else fits, and the
-        // latest of them first: operations rarely take effect long after they were called.
+        // Try reads first, since they are never backtracked, then follow the known log order. Other unanswered calls come last, the latest
+        // first, because operations rarely take effect long after their invocation.
         let rank = |&at: &usize| {
             let call = &self.calls[at];
             match (&call.answered, call.effect) {
                 (Some(_), effect) if M::is_read(call.operation) => (0, effect),
                 (Some(_), effect) => (1, effect),
-                // Where the order has passed it, it had no effect when its turn came.
+                // If the order has passed its index, it had no effect there.
                 (None, effect @ Some(_)) if effect > log => (1, effect),
                 (None, _) => (2, Some(Index(u64::MAX - call.invoked))),
             }
@@ -188,7 +185,7 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
     }
 
     fn note_stuck(&mut self, level: &Level<M>) {
-        // Of equal ones that with the fewest effects that nobody was told of.
+        // Break ties by the fewest unanswered calls.
         let rank = (self.unanswered_for, self.order.len());
         if self.best.as_ref().is_none_or(|(best, _)| rank < *best) {
             let (order, state) = (self.order.clone(), level.state.clone());
@@ -197,7 +194,7 @@ impl<'c, 'h, M: Model> Round<'c, 'h, M> {
     }
 }
 
-/// Which calls are placed: a bit each.
+/// A bit set of the linearized calls.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Placed(Box<[u64]>);
 
@@ -215,9 +212,8 @@ impl Placed {
     }
 }
 
-/// Calls and answers that are not accounted for, in the order of time, as a list that entries can be
-/// taken from and put back to in the opposite order. The call at place `n` is entry `2n`, its
-/// answer `2n + 1`; the list begins and ends at `end`.
+/// The outstanding invocations and responses in time order, as a linked list whose entries are removed and restored in LIFO order. Call `n`
+/// is entry `2n`, and its response `2n + 1`. `end` is the sentinel.
 struct Events {
     next: Vec<usize>,
     previous: Vec<usize>,
@@ -238,7 +234,7 @@ impl Events {
         let mut answers = by_answer(calls).into_iter().peekable();
         let answered_at = |at: usize| calls[at].answered.as_ref().map(|answered| answered.at);
         for (at, call) in calls.iter().enumerate() {
-            // At one moment calls come before answers: then neither operation is before the other.
+            // At equal times invocations come before responses, so that the operations count as concurrent.
             while let Some(answer) = answers.next_if(|&answer| answered_at(answer) < Some(call.invoked)) {
                 append(2 * answer + 1);
             }

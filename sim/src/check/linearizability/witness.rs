@@ -1,4 +1,4 @@
-//! What a person is shown of a history that has no explanation.
+//! The counterexample that is shown for a history that is not linearizable.
 
 use std::{fmt, fmt::Write as _};
 
@@ -11,19 +11,18 @@ use super::{
 };
 use crate::history::{History, TrueTime};
 
-/// Operations of the order that are shown: the last ones.
+/// How many of the order's last operations are shown.
 const SHOWN: usize = 12;
 
-/// The shortest beginning of a history that has no explanation, and how far one comes in it.
+/// The shortest prefix of a history that is not linearizable, and its best partial linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Witness {
     /// The group.
     pub group: GroupId,
     /// The key.
     pub key: u64,
-    /// The operation whose answer ends the beginning: without it, what came before has an
-    /// explanation, unless the search for that took too long. A place in the history, like all
-    /// numbers here.
+    /// The operation whose response ends the prefix. Without it the prefix is linearizable, unless that search ran out of steps. Like all
+    /// numbers here, it is a position in the history.
     pub last: usize,
     /// The order that accounts for the most answers.
     pub order: Vec<usize>,
@@ -32,12 +31,12 @@ pub struct Witness {
     text: String,
 }
 
-/// An operation that does not fit behind an order.
+/// An operation that cannot be linearized next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unplaced {
     /// The operation.
     pub operation: usize,
-    /// What it would have been answered there.
+    /// The answer that the model gives at that point.
     pub expected: String,
 }
 
@@ -99,8 +98,8 @@ impl Witness {
     }
 }
 
-/// The calls of the shortest beginning without an explanation, the place in the history of the
-/// operation answered last in it, and how far a search comes.
+/// Returns the calls of the shortest non-linearizable prefix, the history position of its last answered operation, and how far the search
+/// got.
 fn shortest<'h, M: Model>(
     part: &Part<'h, M>,
     mut stuck: Stuck<M>,
@@ -108,14 +107,14 @@ fn shortest<'h, M: Model>(
 ) -> (Vec<Call<'h, M>>, usize, Stuck<M>) {
     let answers = by_answer(&part.calls);
     let mut calls = part.calls.clone();
-    // A beginning of a linearizable history is linearizable, so the shortest one can be bisected.
+    // A prefix of a linearizable history is linearizable, so bisection finds the shortest one.
     let (mut explained, mut unexplained) = (0, answers.len());
     while explained + 1 < unexplained {
         let middle = explained.midpoint(unexplained);
         let known = beginning(&part.calls, &answers[..middle]);
         match search(&known, steps) {
             Searched::Stuck(found) => (unexplained, calls, stuck) = (middle, known, found),
-            // Not known to have none: what is shown is then longer than it need be.
+            // An undecided prefix counts as linearizable, which only makes the counterexample longer.
             Searched::Explained(_) | Searched::OutOfSteps => explained = middle,
         }
     }

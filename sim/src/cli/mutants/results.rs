@@ -27,22 +27,22 @@ use crate::{
     shrink::Effort,
 };
 
-/// Failing runs of a bug that are made small at most, until one has no more choices than somebody reads.
+/// The maximum number of a bug's failing runs that are shrunk in search of a readable one.
 const SHRUNK_MAX: usize = 4;
 const READABLE: usize = 60;
 
-/// One bug, and what became of it.
+/// The results for one bug.
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     pub(super) id: String,
     pub(super) title: &'static str,
     pub(super) machine: MachineName,
-    /// In every range.
+    /// Whether it was found in every range.
     pub(super) killed: bool,
     /// The range that took longest.
     #[serde(flatten)]
     pub(super) worst: Hunt,
-    /// Of a failing run that was made small.
+    /// The size of a shrunk failing run.
     pub(super) shrunk_choices: Option<usize>,
     pub(super) hunts: Vec<Hunt>,
 }
@@ -53,7 +53,7 @@ impl Row {
         self.hunts.iter().filter(|hunt| hunt.check.is_some()).count()
     }
 
-    /// CPU seconds that half of the ranges took at most.
+    /// The median CPU seconds over the ranges.
     pub(super) fn median_cpu_seconds(&self) -> f64 {
         let mut seconds: Vec<f64> = self.hunts.iter().map(|hunt| hunt.cpu_seconds).collect();
         seconds.sort_by(f64::total_cmp);

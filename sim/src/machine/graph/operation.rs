@@ -1,8 +1,8 @@
-//! What clients ask of a graph, in small numbers instead of CIDs.
+//! Graph operations that name entities by small numbers instead of CIDs.
 //!
-//! Nodes are numbered; a node's first block is always the same, so that creating it again after its
-//! deletion begins its next life, and its CID is known beforehand. An edge is named by the life of
-//! its source in which it was created. Clients do not know lives; they guess.
+//! Nodes are numbered. A node's first block is always the same, so its CID is known in advance, and recreating it after a deletion starts
+//! its next incarnation (`life`). An edge is identified by the incarnation of its source in which it was created. Clients guess
+//! incarnations.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::choice::{Chooser, Topic};
 
-/// Nodes there are: few, so that clients meet.
+/// The number of nodes, which is small so that clients contend.
 const NODES: u64 = 6;
 /// Properties an entity may have.
 const PROPERTIES: u64 = 3;
-/// The last life of a source that clients guess.
+/// The highest incarnation of a source that clients guess.
 const LIVES: u64 = 6;
 
 const LABEL: &str = "knows";
@@ -28,52 +28,52 @@ pub enum Entity {
     Node(u64),
     /// An edge.
     Edge {
-        /// The node it leaves.
+        /// The source node.
         source: u64,
-        /// The life of the source in which it was created; the first is 1.
+        /// The incarnation of the source in which it was created, from 1.
         life: u64,
-        /// The node it enters.
+        /// The target node.
         target: u64,
     },
 }
 
-/// What can be asked of a graph. Every value that is written differs from all others.
+/// An operation on a graph. Every written value is unique.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GraphOperation {
-    /// Create a node, or give a deleted one its next life.
+    /// Create a node, or recreate a deleted one.
     CreateNode {
-        /// Which.
+        /// The node.
         node: u64,
     },
-    /// Create an edge in the current life of its source.
+    /// Create an edge in the current incarnation of its source.
     CreateEdge {
-        /// The node it leaves.
+        /// The source node.
         source: u64,
-        /// The node it enters.
+        /// The target node.
         target: u64,
     },
     /// Set a property.
     Update {
-        /// Of what.
+        /// The entity.
         entity: Entity,
-        /// Which.
+        /// The property.
         property: u64,
         /// Its new value.
         value: u64,
     },
-    /// End a life.
+    /// Delete an entity.
     Delete {
-        /// Whose.
+        /// The entity.
         entity: Entity,
     },
-    /// Read an entity as it is.
+    /// Read an entity's current version.
     Read {
-        /// Which.
+        /// The entity.
         entity: Entity,
     },
     /// Read all versions of an entity.
     History {
-        /// Which.
+        /// The entity.
         entity: Entity,
     },
     /// Read the edges that leave a node.
@@ -83,47 +83,47 @@ pub enum GraphOperation {
     },
 }
 
-/// What a graph answers. A version's CID stands for all that happened to its entity before.
+/// The result of a graph operation. A version's CID covers its entity's whole history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GraphAnswer {
-    /// It was done, or was so already: the entity's current version.
+    /// The write succeeded or changed nothing. Holds the entity's current version.
     Version(Cid),
     /// It was refused.
     Refused(Refusal),
-    /// The entity; `None` where there never was one.
+    /// The entity, or `None` if it never existed.
     Found(Option<Found>),
-    /// All versions of the entity, oldest first; none where there never was one.
+    /// All versions of the entity, oldest first. Empty if it never existed.
     Versions(Vec<Cid>),
-    /// The edges, by the number of the node they enter.
+    /// The edges, ordered by target.
     Neighbors(Vec<Neighbor>),
 }
 
 /// Why a change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// There never was such an entity.
+    /// The entity never existed.
     NotFound,
-    /// Its life is over, or its source's.
+    /// The entity or its source is deleted.
     Deleted,
-    /// The source of a new edge never was.
+    /// The source of a new edge never existed.
     SourceMissing,
     /// The source of a new edge is deleted.
     SourceDeleted,
-    /// A refusal that nothing asked here can deserve: its code in the product.
+    /// An error that no operation of this workload should cause.
     Undeserved {
         /// See `GraphError::code`.
         code: u8,
     },
 }
 
-/// An entity as it is.
+/// An entity's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
     /// Its current version.
     pub version: Cid,
-    /// Counts its lives.
+    /// Its incarnation.
     pub life: u64,
-    /// Whether that life is over.
+    /// Whether that incarnation is deleted.
     pub deleted: bool,
     /// Its properties, as the product prints them.
     pub properties: BTreeMap<String, String>,
@@ -132,7 +132,7 @@ pub struct Found {
 /// An edge that leaves a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Neighbor {
-    /// The node it enters; `None`: one that nobody created.
+    /// The target node, or `None` if it is unknown to the workload.
     pub target: Option<u64>,
     /// The edge's identity.
     pub edge: Cid,
@@ -170,7 +170,7 @@ impl GraphOperation {
         matches!(self, Self::Read { .. } | Self::History { .. } | Self::Neighbors { .. })
     }
 
-    /// The node whose life decides: edges live with their source.
+    /// The operation's key. An edge has the key of its source node.
     pub(super) fn key(&self) -> u64 {
         match *self {
             Self::CreateNode { node } | Self::Neighbors { node } => node,
@@ -243,8 +243,7 @@ impl Entity {
     }
 }
 
-/// Edges of one partition's machine take their target to be in its first life: targets are other
-/// partitions' matter.
+/// Edges assume the first incarnation of their target, which belongs to another partition.
 fn in_first_life() -> OperationDetails {
     OperationDetails { target_generation: Some(Generation::FIRST), ..OperationDetails::default() }
 }

@@ -1,4 +1,4 @@
-//! What a graph should do, written a second time and simply: histories are checked against it.
+//! A simple reference model of the graph, against which histories are checked.
 //!
 //! It shares the product's blocks, because an answer tells a version's CID, and nothing else: no
 //! rows, no overlay, no sessions.
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::operation::{Entity, Found, GraphAnswer, GraphOperation, Neighbor, Refusal, name, number};
 use crate::{choice::Chooser, machine::Machine};
 
-/// Nodes and edges, each with its lives.
+/// Nodes and edges, each with its incarnations.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PlainGraph {
     entities: BTreeMap<Entity, Lives>,
@@ -27,7 +27,7 @@ struct Lives {
     versions: Versions,
 }
 
-/// All versions of an entity: a chain, so that a copy of the graph costs nothing however long it is.
+/// All versions of an entity, as a shared linked list that makes cloning the graph cheap.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Cid>", into = "Vec<Cid>")]
 struct Versions {
@@ -73,7 +73,7 @@ impl TryFrom<Vec<Cid>> for Versions {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // One after the other: a long chain would use up the stack.
+        // Drop iteratively, since a long list would overflow the stack.
         let mut previous = self.previous.take();
         while let Some(link) = previous {
             previous = Arc::into_inner(link).and_then(|mut link| link.previous.take());
@@ -90,7 +90,7 @@ impl Lives {
         self.versions.last.version
     }
 
-    /// Appends a version that says what the entity now is.
+    /// Appends a version with the entity's current state.
     fn append(&mut self) -> GraphAnswer {
         let properties = self.properties.iter().map(|(&property, &value)| (name(property), number(value)));
         let block = VersionBlock {
@@ -111,7 +111,7 @@ impl PlainGraph {
         self.entities.get(&Entity::Node(source)).is_some_and(|node| !node.deleted && node.life == life)
     }
 
-    /// Whether nothing can be changed of it any more: an edge ends with its source's life.
+    /// Whether the entity can no longer change. An edge ends with its source's incarnation.
     fn is_over(&self, entity: Entity, lives: &Lives) -> bool {
         lives.deleted
             || match entity {
@@ -226,7 +226,7 @@ impl Machine for PlainGraph {
     }
 
     fn digest(&self) -> u64 {
-        // A version's CID stands for everything its entity has been.
+        // A version's CID covers its entity's whole history.
         self.entities.values().fold(0, |sum, lives| {
             let identity = lives.versions.identity.digest();
             let seed = u64::from_le_bytes(*identity.first_chunk().expect("a digest has 32 bytes"));

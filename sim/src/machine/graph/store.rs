@@ -1,4 +1,4 @@
-//! A graph store whose copy costs nothing until one of the two is changed, and then little.
+//! A copy-on-write graph store.
 
 use std::{
     ops::ControlFlow,
@@ -10,10 +10,10 @@ use kotoba_db_cluster::storage::graph_store::{
     Batch, GraphStore, KeyRange, Order, ReadView, StoreError, Visitor,
 };
 
-/// Rows of one chunk, at most: what a change copies is a chunk and the list of chunks.
+/// The maximum rows in a chunk. A write copies one chunk and the list of chunks.
 const CHUNK_ROWS_MAX: usize = 32;
 
-/// Rows in key order, none of them empty of rows.
+/// Rows in key order. A chunk is never empty.
 type Chunk = Arc<Vec<(Bytes, Bytes)>>;
 
 /// An ordered map of bytes, shared between copies chunk by chunk until it is changed.
@@ -23,7 +23,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Where a key stands or belongs: its chunk, and the row there.
+    /// The chunk and row at which a key is, or would be inserted.
     fn locate(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
         let behind = self.chunks.partition_point(|chunk| chunk[0].0 <= *key);
         let at = behind.saturating_sub(1);
@@ -109,7 +109,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// A store with the same rows that goes its own way.
+    /// An independent copy of the store.
     pub(super) fn fork(&self) -> Self {
         Self { rows: Arc::new(RwLock::new(self.view())) }
     }

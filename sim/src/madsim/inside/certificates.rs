@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType}
 
 use super::disk::Disks;
 
-/// A certificate that every machine shows, its key, and the authority's certificate, in PEM.
+/// The certificate that all machines share, its key, and the CA certificate, in PEM.
 #[derive(PartialEq, Eq)]
 pub(super) struct Certificates {
     cert: String,
@@ -22,7 +22,7 @@ impl Certificates {
     /// Certificates for machines at these addresses.
     ///
     /// # Errors
-    /// Where the library refuses, in its words.
+    /// The certificate library's error.
     pub(super) fn make(addresses: impl IntoIterator<Item = IpAddr>) -> Result<Self, rcgen::Error> {
         let authority_key = fixed_key(1)?;
         let mut authority = CertificateParams::new(Vec::new())?;

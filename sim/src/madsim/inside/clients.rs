@@ -1,4 +1,4 @@
-//! Clients: the product's own, each on a machine of its own.
+//! Register clients, which use the production client library, each on its own machine.
 #![allow(clippy::disallowed_types, reason = "messages of the protocol hold hash maps")]
 
 use std::{
@@ -36,10 +36,10 @@ use crate::{
     workload,
 };
 
-/// Nodes of the graph that clients write to and read from.
+/// The number of graph nodes that clients use as registers.
 const REGISTERS: u64 = 4;
 const PROPERTY: &str = "v";
-/// How long the client that only looks waits for an answer.
+/// The deadline of the observer client.
 const DEADLINE: Duration = Duration::from_secs(8);
 
 /// A node of the graph that holds one value.
@@ -56,21 +56,21 @@ pub(super) struct Register {
 pub(super) struct Book {
     /// Writes, and reads that must be linearizable.
     pub(super) history: History<Ask, Told>,
-    /// Those, and reads that need not see more than their client saw before.
+    /// Those, plus reads at session consistency.
     pub(super) sessions: History<Ask, Told>,
-    /// Values whose writes were refused for good, by register.
+    /// Values whose writes definitely failed, by register.
     pub(super) refused: BTreeMap<u64, Vec<String>>,
-    /// Nodes that were created, by key: whether the client was told so.
+    /// The outcome of each node creation, by key.
     pub(super) created: BTreeMap<String, Fate>,
-    /// What is known of the order of all logs.
+    /// The real-time order check over all logs.
     real_time: RealTime,
-    /// The first operation that does not fit into it.
+    /// Its first violation.
     pub(super) violation: Option<Violation>,
     /// Reads and writes that were answered.
     pub(super) answered: u64,
-    /// Writes and linearizable reads that were answered of those asked since a core was left alone.
+    /// The answers to writes and linearizable reads that began since the core became fault-free.
     liveness: Liveness,
-    /// Those that were not, or were refused.
+    /// Reads and writes that got no answer, or were refused.
     pub(super) unanswered: u64,
     /// Reads from any replica that is not behind its client.
     pub(super) session_reads: u64,
@@ -81,7 +81,7 @@ pub(super) struct Book {
 pub(super) enum Fate {
     /// It took effect.
     Done,
-    /// One node has it on its disk and will see to it.
+    /// One node has queued it durably, and will deliver it.
     Queued,
     /// It may have taken effect, or may still.
     Unknown,
@@ -100,7 +100,7 @@ pub(super) struct Clients {
     pub(super) machines: Vec<NodeId>,
 }
 
-/// How a client of the product is set up here.
+/// The options of a production client in this run.
 pub(super) fn options(profile: &Profile) -> ClientOptions {
     ClientOptions {
         deadline: DEADLINE,
@@ -110,7 +110,7 @@ pub(super) fn options(profile: &Profile) -> ClientOptions {
     }
 }
 
-/// Everything is tried until it works: before there are faults, it must.
+/// Creates the registers, with retries. This must succeed, since faults have not begun.
 ///
 /// # Errors
 /// What did not work within the client's deadline.
@@ -155,7 +155,7 @@ pub(super) fn value_of(properties: &HashMap<String, v1::Value>) -> String {
 }
 
 impl Clients {
-    /// Starts them.
+    /// Starts the clients.
     pub(super) fn start(
         cluster: &Arc<Cluster>,
         profile: &Profile,
@@ -196,8 +196,7 @@ impl Clients {
         (self.registers, book)
     }
 
-    /// Clients are never idle from now on, and what they ask depends on nothing. Counts anew which groups
-    /// serve.
+    /// Makes clients issue requests without idling, independent of the run's choices. Resets the liveness counters.
     pub(super) fn insist(&self) {
         self.insist.store(true, Ordering::Relaxed);
         lock(&self.book).liveness = Liveness::since(now());
@@ -208,7 +207,7 @@ impl Clients {
         self.registers.iter().map(|register| register.partition.group()).collect()
     }
 
-    /// What was answered since clients insist.
+    /// The answers since the call of `insist`.
     pub(super) fn liveness(&self) -> Liveness {
         lock(&self.book).liveness.clone()
     }
@@ -227,7 +226,7 @@ fn lock(book: &Mutex<Book>) -> MutexGuard<'_, Book> {
 struct One {
     number: u8,
     serial: u64,
-    /// The latest place in each partition's log that it was told of.
+    /// The highest log index of each partition that it has seen.
     seen: BTreeMap<PartitionId, u64>,
     profile: Profile,
     registers: Vec<Register>,
@@ -235,7 +234,7 @@ struct One {
     load: Load,
     insist: Arc<AtomicBool>,
     dice: Dice,
-    /// What it asks for when it insists.
+    /// Its source of operations after `insist`.
     insisting: Chooser,
 }
 
@@ -284,7 +283,7 @@ impl One {
     async fn create(&mut self, client: &Client) {
         let key = format!("c{}-{}", self.number, self.serial);
         let create = create(&key, &key);
-        // Every second one is left to the node that takes it.
+        // Every second creation is a queued write.
         let fate = if self.serial.is_multiple_of(2) {
             match fate_of(&client.queue(create, None).await) {
                 Fate::Done => Fate::Queued,
@@ -319,7 +318,7 @@ impl One {
             v1::Consistency::Session => self.seen.get(&self.log_of(at)).copied().unwrap_or_default(),
             v1::Consistency::Strong | v1::Consistency::Eventual => 0,
         };
-        // Every second one, where any may.
+        // Every second read uses a lease, if the run has leases.
         let leased = self.profile.shared.leased_reads > 0 && self.serial.is_multiple_of(2);
         let mode = if leased { ReadMode::Lease } else { ReadMode::Index };
         let from = ReadFrom { partition: Some(partition), min_index, mode, ..ReadFrom::with(consistency) };
@@ -409,7 +408,7 @@ impl One {
     }
 }
 
-/// An operation under way.
+/// An operation in flight.
 #[derive(Clone, Copy, Debug)]
 struct Begun {
     partition: PartitionId,
@@ -425,7 +424,7 @@ impl Book {
         }
     }
 
-    /// Sorts everything as it was asked.
+    /// Sorts the operations by invocation time.
     fn sort(&mut self) {
         for history in [&mut self.history, &mut self.sessions] {
             history.operations.sort_by_key(|operation| (operation.invoked, operation.client));

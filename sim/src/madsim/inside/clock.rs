@@ -1,7 +1,7 @@
-//! A clock for each node: it shows another time than the others from the beginning, it drifts, and it jumps.
+//! A clock for each node, with an offset, drift and jumps.
 //!
-//! Only what the consensus core is told of time comes from here. Time-outs of connections and
-//! requests run by the runtime's clock; nothing about safety hangs on them.
+//! Only the consensus core's time comes from here. Connection and request timeouts use the runtime's clock, and safety does not depend on
+//! them.
 
 use std::{
     collections::BTreeMap,
@@ -16,12 +16,12 @@ const MILLION: u128 = 1_000_000;
 /// The clocks of all nodes.
 pub(super) struct Clocks {
     clocks: Mutex<BTreeMap<NodeId, Clock>>,
-    /// How far the wall clocks are ahead that somebody has set wrong.
+    /// How far ahead each wrongly set wall clock is.
     wall_errors: Mutex<BTreeMap<NodeId, Duration>>,
     time: TimeHandle,
 }
 
-/// Straight from its last change on.
+/// A clock that is linear since its last change.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     since: Instant,
@@ -31,7 +31,7 @@ struct Clock {
 }
 
 impl Clock {
-    /// Half an hour ahead of the node before: whoever takes one clock's time for another's is far off.
+    /// Each node is half an hour ahead of the previous one, which exposes code that mixes up their clocks.
     fn of(node: NodeId, now: Instant) -> Self {
         let number: u64 = node.to_string().parse().expect("nodes have numbers");
         Self { since: now, showed: now + Duration::from_secs(1_800 * number), drift: 0 }

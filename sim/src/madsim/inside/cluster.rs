@@ -1,4 +1,4 @@
-//! The nodes: real ones, each in a machine of the simulator that can be killed and started again.
+//! The cluster: production nodes, each on a simulated machine that can be killed and restarted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,7 +53,7 @@ pub(super) struct Cluster {
     /// Nodes that stay down.
     excluded: Mutex<BTreeSet<MachineId>>,
     faults: Mutex<Counts>,
-    /// What else happened.
+    /// Counts of events other than faults.
     events: Mutex<Counts>,
     troubles: Troubles,
     upgraded: Upgraded,
@@ -236,7 +236,7 @@ impl Cluster {
         machine
     }
 
-    /// Something breaks.
+    /// Records a fault.
     pub(super) fn fault(&self, class: &'static str, what: &str) {
         *lock(&self.faults).entry(class).or_default() += 1;
         self.tell(class, what);
@@ -260,35 +260,35 @@ impl Cluster {
         }
     }
 
-    /// Something happened that is no fault.
+    /// Records an event that is not a fault.
     pub(super) fn note(&self, class: &'static str, what: &str) {
         *lock(&self.events).entry(class).or_default() += 1;
         self.tell(class, what);
     }
 
-    /// Such things happened, and were counted elsewhere.
+    /// Adds event counts that were kept elsewhere.
     pub(super) fn count(&self, counts: Counts) {
         lock(&self.events).extend(counts);
     }
 
-    /// The run goes on to something else: that is part of the trace, and counted nowhere.
+    /// Adds a change of phase to the trace, without counting it.
     pub(super) fn tell(&self, class: &'static str, what: &str) {
         feedback::visit(xxh3_64(class.as_bytes()));
         self.ears.hear(TimeHandle::current().elapsed(), "run", class, what.as_bytes());
         tracing::info!(target: "kotoba_sim", "{:?} {class}: {what}", TimeHandle::current().elapsed());
     }
 
-    /// How often something happened that is no fault.
+    /// The count of an event that is not a fault.
     pub(super) fn count_of(&self, class: &'static str) -> u64 {
         lock(&self.events).get(class).copied().unwrap_or_default()
     }
 
-    /// What broke, and how often.
+    /// The counts of faults.
     pub(super) fn faults(&self) -> Counts {
         lock(&self.faults).clone()
     }
 
-    /// What else happened.
+    /// The counts of other events.
     pub(super) fn events(&self) -> Counts {
         lock(&self.events).clone()
     }
@@ -304,7 +304,7 @@ impl Cluster {
         self.overseer.wiped(machine.id);
     }
 
-    /// From its next start on a node can do the highest feature level.
+    /// Makes a node support the highest feature level from its next start.
     pub(super) fn upgrade(&self, machine: &Machine) {
         self.note("nodes-upgraded", &machine.name());
         lock(&self.upgraded).insert(machine.number);
@@ -378,13 +378,13 @@ impl Cluster {
         self.handle.restart(machine.id);
     }
 
-    /// Lets a node stand still.
+    /// Pauses a node.
     pub(super) fn pause(&self, machine: &Machine) {
         self.set(machine, State::Paused);
         self.handle.pause(machine.id);
     }
 
-    /// Lets it go on.
+    /// Resumes a paused node.
     pub(super) fn resume(&self, machine: &Machine) {
         if self.state(machine) == State::Paused {
             self.set(machine, State::Up);
@@ -392,8 +392,8 @@ impl Cluster {
         }
     }
 
-    /// Looks after the machines for ever: those that crashed inside a disk operation are killed for
-    /// good, those whose process ended by itself are started again.
+    /// Supervises the machines forever. It kills those that crashed inside a disk operation, and restarts processes that exited by
+    /// themselves.
     pub(super) async fn look_after(self: Arc<Self>) {
         loop {
             for machine in &self.nodes {
@@ -438,13 +438,13 @@ impl Cluster {
         });
     }
 
-    /// Everything that is broken is mended, and everybody runs.
+    /// Heals all faults, and starts all nodes.
     pub(super) fn heal(&self) {
         lock(&self.excluded).clear();
         self.mend();
     }
 
-    /// The same for those that are not left out.
+    /// The same, except for the excluded nodes.
     pub(super) fn mend(&self) {
         simulator::<Wires>().heal();
         for machine in &self.nodes {
@@ -484,7 +484,7 @@ struct Plan {
     stop: Arc<Notify>,
 }
 
-/// A life of a node.
+/// Runs one incarnation of a node.
 async fn live(plan: Plan) {
     let ended = match start(&plan).await {
         Ok((mut node, _shown)) => {

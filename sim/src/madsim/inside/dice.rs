@@ -1,4 +1,4 @@
-//! The choices of a run, for everybody in it.
+//! The run's choices, shared by all its tasks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,7 +19,7 @@ impl Dice {
         Self(Arc::new(Mutex::new(chooser)))
     }
 
-    /// Chooses, now.
+    /// Draws choices at the current time.
     pub(super) fn with<T>(&self, choose: impl FnOnce(&mut Chooser) -> T) -> T {
         let mut chooser = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         chooser.now(nanos(TimeHandle::current().elapsed()));

@@ -1,9 +1,8 @@
-//! The disks of the nodes.
+//! Simulated disks with crash semantics.
 //!
-//! A disk outlives its node's process. What was not flushed when the process dies with its machine
-//! is lost sector by sector, names that were not flushed are lost from the last one backwards. A
-//! crash can also strike inside a disk operation: then part of that operation is done, and the
-//! machine does nothing more, not even to the network, until it is killed for good.
+//! A disk outlives its node's process. On a power loss, unflushed data is lost sector by sector, and unflushed directory changes are lost
+//! newest first. A crash can also strike inside a disk operation. The operation is then partly done, and the machine halts, even on the
+//! network, until it is killed.
 
 mod image;
 mod space;
@@ -50,24 +49,24 @@ pub(super) struct Disks {
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The process dies, the machine does not: what was written is read again.
+    /// Only the process dies, so unflushed writes stay readable.
     Killed,
     /// The machine loses its power.
     PowerLost,
 }
 
-/// For what there is no room any more.
+/// Which writes fail for lack of space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Full {
-    /// For the log: it waits.
+    /// Writes to the log, which waits for space.
     Log,
-    /// For anything.
+    /// All writes.
     Everything,
-    /// For the log, and the disk reports it: only the store's reserve is left.
+    /// Writes to the log, and the disk reports that only the store's reserve is left.
     Reported,
 }
 
-/// What was done to a disk.
+/// A disk's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Figures {
     /// Writes and flushes.
@@ -78,18 +77,18 @@ pub(super) struct Figures {
     pub(super) refused: u64,
 }
 
-/// A disk and how its machine fares.
+/// A disk and the state of its machine.
 #[derive(Debug, Default)]
 struct Machine {
     files: BTreeMap<u64, Contents>,
     names: BTreeMap<PathBuf, u64>,
     directories: BTreeSet<PathBuf>,
-    /// Changes of names that are not durable, oldest first.
+    /// Directory changes that are not durable, oldest first.
     unsynced: Vec<Renaming>,
     open: BTreeMap<FileId, Opened>,
     locked: BTreeSet<u64>,
     last_id: u64,
-    /// Counts the lives of the process: what an earlier one still does goes nowhere.
+    /// The process's incarnation. Operations of earlier ones are ignored.
     life: u64,
     /// The crash struck; the kill follows.
     halted: bool,
@@ -99,9 +98,9 @@ struct Machine {
     trap: Option<Trap>,
     sprung: Option<(Site, Effect)>,
     failing_syncs: u32,
-    /// A flush has failed in this life of the process.
+    /// A flush has failed in this incarnation.
     has_failed_sync: bool,
-    /// A flush of something else than the log failed: the machine is rebooted, not the process alone.
+    /// A flush outside the log failed, so the whole machine is rebooted.
     distrusted: bool,
     full: Option<Full>,
     space: Space,
@@ -117,7 +116,7 @@ enum Opened {
     Directory(PathBuf),
 }
 
-/// A change of names, and how to take it back.
+/// A directory change, with its undo information.
 #[derive(Debug)]
 struct Renaming {
     directory: PathBuf,
@@ -140,13 +139,13 @@ impl Disks {
         act(self.machines().entry(node).or_default())
     }
 
-    /// The disk as the process that runs now sees it.
+    /// The disk handle for the current process.
     pub(super) fn disk(&self, node: NodeId) -> Arc<dyn Disk> {
         let life = self.with(node, |machine| machine.life);
         Arc::new(Handle { disks: Arc::clone(&self.disks), node, life })
     }
 
-    /// The process ends: called with every kill.
+    /// Ends the process. It is called on every kill.
     pub(super) fn end(&self, node: NodeId, end: End) {
         let mut rng = self.rng.clone();
         // All of it, none of it, or each sector by itself.
@@ -208,7 +207,7 @@ impl Disks {
     pub(super) fn damage(&self, node: NodeId, mut pick: impl FnMut(u64) -> u64) -> Option<String> {
         let mut choose = |below: usize| usize::try_from(pick(below as u64)).expect("below a length");
         self.with(node, |machine| {
-            // The queue's log is not in a group's care: there nobody could replace what is lost.
+            // Spare the write queue's log, which is not replicated and so cannot be repaired.
             let is_segment = |name: &PathBuf| {
                 let in_log = name.parent().is_some_and(|directory| directory.ends_with(LOG));
                 in_log && name.extension().is_some_and(|extension| extension == "wal")
@@ -253,7 +252,7 @@ impl Disks {
         self.with(node, |machine| machine.has_failed_sync)
     }
 
-    /// There is no room any more, or there is again.
+    /// Makes a disk full, or frees it.
     pub(super) fn set_full(&self, node: NodeId, full: Option<Full>) {
         self.with(node, |machine| machine.full = full);
     }
@@ -263,7 +262,7 @@ impl Disks {
         self.with(node, |machine| matches!(machine.full, Some(Full::Log | Full::Reported)))
     }
 
-    /// Nothing is done before `until`.
+    /// Stalls the disk until `until`.
     pub(super) fn stall(&self, node: NodeId, until: Instant) {
         self.with(node, |machine| machine.stalled_until = Some(until));
     }
@@ -294,13 +293,13 @@ impl Disks {
         });
     }
 
-    /// What was done to a disk.
+    /// A disk's counters.
     pub(super) fn figures(&self, node: NodeId) -> Figures {
         self.with(node, |machine| machine.figures)
     }
 }
 
-/// A disk in the hands of one life of a process.
+/// One incarnation's handle to a disk.
 struct Handle {
     disks: Arc<Mutex<BTreeMap<NodeId, Machine>>>,
     node: NodeId,
@@ -330,7 +329,7 @@ impl Disk for Handle {
             }
             Ok(())
         });
-        // A file of an earlier life is closed already.
+        // A file of an earlier incarnation is closed already.
         drop(closed);
     }
 
@@ -520,7 +519,7 @@ impl Machine {
         if self.has_no_room_for(file) && self.file(file)?.grows(offset, bytes.len()) {
             return self.refuse();
         }
-        // A crash inside a write leaves it to the crash what becomes of its sectors.
+        // After a crash inside a write, the crash decides which of its sectors survive.
         self.file(file)?.write(offset, bytes);
         if let Some(byte) = bytes.get(bytes.len() / 2).filter(|_| corrupts) {
             self.file(file)?.write(offset + bytes.len() as u64 / 2, &[byte ^ 1]);

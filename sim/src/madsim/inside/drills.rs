@@ -85,7 +85,7 @@ fn segments(machine: &Machine) -> Vec<SegmentNumber> {
 
 impl Drills {
     /// # Errors
-    /// Where the cluster does not recover from a drill.
+    /// If the cluster does not recover from a drill.
     pub(super) async fn run(self) -> Result<(), Failure> {
         use Drill::{
             DivergentLog, GracefulRestart, Housekeeping, Move, Outage, Repair, SlowSnapshot, Snapshot,

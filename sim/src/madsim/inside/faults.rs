@@ -1,4 +1,4 @@
-//! Carrying out what goes wrong: [`crate::faults`] says what, when, and to whom.
+//! Injects the faults that [`crate::faults`] draws.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,20 +26,20 @@ use crate::{
     situations::Situation,
 };
 
-/// What this engine cannot do.
+/// The faults that this engine cannot inject.
 const LEFT_OUT: [Kind; 1] = [
-    // Whoever reports a write is a thread of the same process, and ends with it.
+    // Writes are completed by a thread of the same process, which dies with it.
     Kind::StaleCompletion,
 ];
 
-/// How often an operator wanted a node for something else.
+/// The event that counts changes of member roles.
 const ROLES: &str = "roles-assigned";
-/// Disk operations within which a machine crashes that is to crash inside one.
+/// A crash inside a disk operation strikes within this many operations.
 const OPERATIONS: u64 = 30;
-/// A node whose disk failed or changed is started again within this time.
+/// A node whose disk failed or was damaged restarts within this time.
 const FAULTED_LIFE: TrueTime = 4_000_000_000;
 
-/// Causes faults. What is left when all is over is healed by the cluster.
+/// Injects faults. The cluster heals any that remain at the end.
 pub(super) struct Chaos {
     pub(super) cluster: Arc<Cluster>,
     pub(super) overseer: Overseer,
@@ -140,7 +140,7 @@ impl Chaos {
         }
     }
 
-    /// An operator wants a node for something else.
+    /// Makes an operator change a node's role.
     fn reassign(&self) {
         if self.overseer.misses_something() {
             return;
@@ -202,7 +202,7 @@ impl Chaos {
     fn restart_later(&self, machine: &Machine) {
         let (time, end) = (self.dice.below(Topic::Down, number(machine), FAULTED_LIFE), self.end(machine));
         self.after(self.scale(time), machine, move |cluster, machine| {
-            // One that stands still is started again too.
+            // A paused node is restarted too.
             cluster.resume(machine);
             if cluster.is_up(machine) {
                 cluster.kill(machine, end);
@@ -222,7 +222,7 @@ impl Chaos {
 
     /// Whether what a machine's disk holds may be lost now.
     fn may_harm(&self, machine: &Machine) -> bool {
-        // Where an operator has partitions moved, one may be about to come to whoever is harmed, and leave the others.
+        // While partitions move, one may be about to leave the other nodes for the damaged one.
         if self.cluster.count_of(ROLES) > 0 {
             return false;
         }
@@ -243,8 +243,7 @@ impl Chaos {
         }
     }
 
-    /// A disk is damaged; later its node starts again and may find that. Whoever looks after the
-    /// machines then replaces the disk.
+    /// Damages a disk. The node may detect that at its next start, and the supervisor then replaces the disk.
     fn damage(&self, machine: &Machine) {
         let pick = |below| self.dice.below(Topic::Disk, number(machine), below);
         if self.may_harm(machine) && self.cluster.damage(machine, pick) {
@@ -252,14 +251,14 @@ impl Chaos {
         }
     }
 
-    /// Whatever a node makes of a flush that failed, somebody starts it again.
+    /// Fails a flush, and later restarts the node however it reacted.
     fn fail_flush(&self, machine: &Machine) {
         self.note(Situation::FlushFailed, &format!("n{}", machine.number));
         simulator::<Disks>().fail_syncs(machine.id, 1);
         self.restart_later(machine);
     }
 
-    /// A log without room waits for some; a store without room needs a new start.
+    /// Fills a disk. A full log waits for space, but a full store needs a restart.
     fn fill(&self, machine: &Machine, length: TrueTime) {
         let full = match self.dice.below(Topic::Disk, number(machine), 2) {
             0 => Full::Log,
@@ -277,7 +276,7 @@ impl Chaos {
         });
     }
 
-    /// A leader's connections break, and what is said between it and the others is held for a while.
+    /// Breaks a leader's connections, and holds back its traffic with the others for a while.
     fn depose(&self, Deposition { group, leader, held, length, begin }: Deposition) {
         let nodes = self.cluster.nodes();
         self.note(Situation::Deposed, &format!("n{} as leader of {group}", nodes[leader].number));
@@ -294,7 +293,7 @@ impl Chaos {
         }
     }
 
-    /// What a follower answers arrives late: TCP loses nothing.
+    /// Delays a follower's replies, since TCP does not lose them.
     fn hold_answers(&self, lost: LostAnswers) {
         let LostAnswers { group, follower, leader, length, killed_after } = lost;
         let nodes = self.cluster.nodes();
@@ -311,7 +310,7 @@ impl Chaos {
         }
     }
 
-    /// Connections break: with one node, or with all of them, after which it stands for election.
+    /// Breaks a node's connections to one peer, or to all, after which it campaigns.
     fn close(&self, at: usize, about: usize) {
         let nodes = self.cluster.nodes();
         for (_, other) in nodes.iter().enumerate().filter(|(other, _)| *other == about || at == about) {
@@ -368,7 +367,7 @@ impl Chaos {
     }
 }
 
-/// The number that choices about a machine are made for.
+/// The number that keys a machine's choices.
 fn number(machine: &Machine) -> u32 {
     u32::from(machine.number) - 1
 }

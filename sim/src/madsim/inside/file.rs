@@ -6,14 +6,14 @@ const PAGE: usize = 4096;
 const SECTOR: usize = 512;
 const SECTORS: u64 = (PAGE / SECTOR) as u64;
 
-/// What a disk reads and writes as a whole.
+/// The disk's unit of atomic reads and writes.
 pub(super) type Sector = [u8; SECTOR];
 
-/// What the disk holds of a sector whose last write it has not made durable.
+/// The durable contents of a sector whose last write is not flushed.
 #[derive(Clone, Debug)]
 struct Unsynced {
     durable: Sector,
-    /// A flush that covered it failed: no later one makes it durable, only writing it again.
+    /// A flush that covered it failed. Only rewriting it can make it durable.
     doomed: bool,
 }
 
@@ -70,7 +70,7 @@ impl Contents {
         self.pages.keys().copied().collect()
     }
 
-    /// Changes a bit of a page, durably and unnoticed.
+    /// Silently and durably flips a bit of a page.
     pub(super) fn flip(&mut self, page: u64, at: usize, bit: u32) {
         if let Some(bytes) = self.pages.get_mut(&page) {
             bytes[at % PAGE] ^= 1 << (bit % 8);
@@ -90,7 +90,7 @@ impl Contents {
         Some(taken)
     }
 
-    /// Puts there what was meant for another sector, durably and unnoticed.
+    /// Silently and durably overwrites a sector with a misdirected write.
     pub(super) fn misdirect(&mut self, page: u64, at: usize, bytes: &Sector) {
         if let Some(contents) = self.pages.get_mut(&page) {
             contents[at % PAGE / SECTOR * SECTOR..][..SECTOR].copy_from_slice(bytes);
@@ -139,7 +139,7 @@ impl Contents {
         }
     }
 
-    /// Cuts it off, or extends it with zeros.
+    /// Truncates the file, or extends it with zeros.
     pub(super) fn set_length(&mut self, length: u64) {
         if length < self.length {
             let (first, at) = place(length);
@@ -153,13 +153,13 @@ impl Contents {
         self.length = length;
     }
 
-    /// Everything written so far is durable, but for what an earlier flush failed to make so.
+    /// Makes all writes durable, except those that an earlier failed flush covered.
     pub(super) fn sync(&mut self) {
         self.unsynced.retain(|_, sector| sector.doomed);
         self.durable_length = self.length;
     }
 
-    /// A flush fails: the system forgets that there was something to flush.
+    /// Fails a flush. The system forgets that the pages were dirty.
     pub(super) fn fail_sync(&mut self) {
         for sector in self.unsynced.values_mut() {
             sector.doomed = true;

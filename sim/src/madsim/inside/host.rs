@@ -1,4 +1,4 @@
-//! What a node asks of the world, answered by the simulators of its clock, disk and network.
+//! The node's runtime interface, implemented by the simulated clock, disk and network.
 
 use std::{
     hash::Hasher as _,
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::choice::Topic;
 
-/// Where everything that a run says goes: into one number that two runs can be compared by.
+/// Hashes all events of a run, so that two runs can be compared.
 #[derive(Clone, Default)]
 pub(super) struct Ears(Arc<Mutex<Heard>>);
 
@@ -38,7 +38,7 @@ struct Heard {
 }
 
 impl Ears {
-    /// Something was said, by or to a node; 0: by the run itself.
+    /// Hashes a message from or to a node. Node 0 is the run itself.
     pub(super) fn hear(&self, at: Duration, node: &str, what: &str, bytes: &[u8]) {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         heard.events += 1;
@@ -50,14 +50,14 @@ impl Ears {
         }
     }
 
-    /// The hash of everything so far, and how much it was.
+    /// The hash of all events so far, and their number.
     pub(super) fn digest(&self) -> (u64, u64) {
         let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (heard.hasher.digest(), heard.events)
     }
 }
 
-/// Answers every node of the run.
+/// The runtime of all nodes in the run.
 pub(super) struct World {
     pub(super) ears: Ears,
     pub(super) overseer: Overseer,
@@ -155,11 +155,11 @@ impl Watcher for World {
     }
 }
 
-/// Disk operations within which a machine crashes at which a crash was aimed.
+/// A targeted crash strikes within this many disk operations.
 const AIMED_OPERATIONS: u64 = 4;
 
 impl World {
-    /// A crash right where it hurts: inside one of the next disk operations.
+    /// May crash the machine inside one of its next disk operations.
     fn maybe_aim(&self) {
         let chance = self.conditions.ask(|profile| profile.process.aimed_crashes);
         let machine = node();

@@ -15,7 +15,7 @@ impl Load {
         Self(Arc::new(Semaphore::new(0)))
     }
 
-    /// Lets so many more operations begin.
+    /// Lets this many more operations begin.
     pub(super) fn add(&self, operations: usize) {
         self.0.add_permits(operations);
     }

@@ -116,7 +116,7 @@ pub fn main() -> ExitCode {
         && !activate(&mutant)
     {
         let what = format!("this build has no mutant {mutant:?}");
-        // Nobody may listen.
+        // Standard error may be closed.
         let _ = writeln!(io::stderr(), "{what}");
         return ExitCode::from(2);
     }
@@ -124,7 +124,7 @@ pub fn main() -> ExitCode {
     let schedule = match scheduled.then(|| serde_json::from_reader(io::stdin())).transpose() {
         Ok(schedule) => schedule,
         Err(error) => {
-            // Nobody may listen.
+            // Standard error may be closed.
             let _ = writeln!(io::stderr(), "no schedule: {error}");
             return ExitCode::from(2);
         }

@@ -1,4 +1,4 @@
-//! Inside the process that runs one seed.
+//! The simulation of the whole program, inside the process that runs one seed.
 
 mod availability;
 mod capacity;

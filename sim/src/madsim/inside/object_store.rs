@@ -110,7 +110,7 @@ impl ObjectStore {
         self.state().frozen()
     }
 
-    /// One way of a request.
+    /// Simulates one direction of a request.
     async fn travel(&self) -> Result<(), ClusterError> {
         let condition = self.state().condition;
         if condition == Condition::Healthy {

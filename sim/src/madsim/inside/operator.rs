@@ -1,7 +1,7 @@
-//! An operator who gives nodes other roles while everything breaks, and wants all of them back at the end.
+//! An operator who changes the roles of nodes during faults, and restores them at the end.
 //!
-//! The cluster moves its partitions by itself then: it adds learners, promotes them, changes several voters
-//! at once and removes others, on nodes that come and go.
+//! The cluster then rebalances by itself: it adds and promotes learners, changes several voters at once and removes others, while nodes
+//! crash and restart.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::{
     madsim::outcome::Failure,
 };
 
-/// How long the partitions may take to come to rest once everything is healed.
+/// How long rebalancing may take once everything is healed.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(200);
 
-/// Changes what nodes are there for.
+/// Changes the roles of nodes.
 #[derive(Clone)]
 pub(super) struct Operator {
     pub(super) machine: NodeHandle,
@@ -29,8 +29,7 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    /// Gives a node another role, as long as so many copies of each partition are left. Whether that comes to
-    /// anything is part of the run.
+    /// Gives a node another role, provided that `copies_min` copies of each partition remain. The request may fail.
     pub(super) fn assign(&self, machine: &Machine, role: v1::MemberRole, copies_min: u32) {
         let (client, name) = (self.client.clone(), machine.name());
         self.machine.spawn(async move {
@@ -40,10 +39,10 @@ impl Operator {
         });
     }
 
-    /// Everybody votes again, and every partition is where it belongs.
+    /// Makes every node a voter again, and waits until rebalancing ends.
     ///
     /// # Errors
-    /// Where the cluster does not get there.
+    /// If the cluster does not get there.
     pub(super) async fn restore(&self, cluster: &Cluster) -> Result<(), Failure> {
         let client = self.client.clone();
         let names: Vec<_> = cluster.nodes().iter().map(Machine::name).collect();
@@ -66,7 +65,7 @@ impl Operator {
     }
 }
 
-/// Gives back their role to those that lack it. Returns what is still to be done.
+/// Restores the role of each node that lacks it. Returns what is still to be done.
 pub(super) async fn look(client: &Client, names: &[String]) -> Result<Option<String>, ClusterError> {
     let members = client.members().await?.members;
     for name in names {

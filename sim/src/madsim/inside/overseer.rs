@@ -1,8 +1,7 @@
-//! Looks over the shoulder of every driver loop, and checks at once what must always hold.
+//! Observes every node's driver loop, and checks the Raft invariants online.
 //!
-//! The checks are those of the other engine. What they are told comes from the real driver: what it
-//! gives its core, what the core wants, what the log's thread says is durable. A check that asks for
-//! what a disk holds is told what was reported durable, which `audit` compares with the disk.
+//! It uses the fast engine's checks, fed by the real driver: the core's inputs and outputs, and the log thread's completions. A check that
+//! needs a disk's contents gets what was reported as durable, which `audit` compares with the disk.
 
 mod audit;
 
@@ -56,21 +55,21 @@ struct Overseen {
     ignored: Option<NodeId>,
     /// On which machine each replica is.
     places: BTreeMap<(GroupId, ReplicaId), NodeId>,
-    /// What directories held that were lost.
+    /// The contents of wiped directories.
     lost: BTreeMap<(GroupId, ReplicaId), Kept>,
-    /// The members of each group that may be in force.
+    /// The configurations of each group that may be in effect.
     in_force: BTreeMap<GroupId, InForce>,
-    /// Who was elected last, where it still leads.
+    /// Each group's most recently elected leader, if it still leads.
     leaders: BTreeMap<GroupId, (Term, NodeId)>,
     election_safety: ElectionSafety,
     vote_quorum: VoteQuorum,
     log_matching: LogMatching,
     quorum_intersection: QuorumIntersection,
-    /// What was committed first at each index, by whomever.
+    /// The term of the first entry that any replica committed at each index.
     committed: BTreeMap<GroupId, BTreeMap<Index, Term>>,
-    /// What leaders have decided to be committed.
+    /// The highest index that leaders have committed.
     decided: BTreeMap<GroupId, Index>,
-    /// The state at each index, as the first replica had it that got there.
+    /// The state's digest at each index, from the first replica that reached it.
     digests: BTreeMap<(GroupId, Index), (u128, NodeId)>,
     counts: BTreeMap<&'static str, u64>,
     violation: Option<Violation>,
@@ -79,10 +78,10 @@ struct Overseen {
     audits_logs: bool,
 }
 
-/// One machine's node, through all its lives.
+/// One machine's node, across all its incarnations.
 #[derive(Default)]
 struct Watched {
-    /// What its log was told to keep, and said it did; none before its first life.
+    /// The acknowledged contents of its log. `None` before its first start.
     kept: Option<Kept>,
     /// Writes of the present turn.
     waiting: Vec<GroupWrite>,
@@ -91,7 +90,7 @@ struct Watched {
     groups: BTreeMap<GroupId, Overlooked>,
     /// Messages that its core is handling.
     hearing: Vec<(GroupId, Hearing)>,
-    /// What left meanwhile.
+    /// The messages sent meanwhile.
     said: Said,
     tape: Tape,
     tapes: Vec<Tape>,
@@ -102,7 +101,7 @@ struct Watched {
     audit: Audit,
 }
 
-/// What is known of one group of one life.
+/// The observed state of one group in one incarnation.
 #[derive(Default)]
 struct Overlooked {
     marks: Marks,
@@ -110,11 +109,11 @@ struct Overlooked {
     start: Index,
     committed: Index,
     configuration: Option<ConfigurationEntry>,
-    /// The replica at a glance, for people.
+    /// The replica's status, for error messages.
     status: Option<Status>,
-    /// What it was told of the election that it may ask for.
+    /// The replies to its current pre-vote.
     pre_vote: PreVote,
-    /// Reads that wait, and what was committed when they were asked for.
+    /// Pending reads, with the commit index when each was requested.
     reads: BTreeMap<ReadId, Index>,
     /// The write that installs a snapshot, and the snapshot's index.
     installing: Option<(WriteToken, Index)>,
@@ -125,7 +124,7 @@ impl Overseer {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node's driver loop did something.
+    /// Handles an event from a node's driver loop.
     pub(super) fn watch(&self, machine: NodeId, moment: &Moment<'_>) {
         let mut overseen = self.lock();
         if overseen.ignored != Some(machine) {
@@ -155,7 +154,7 @@ impl Overseer {
         watched.audit = Audit::default();
     }
 
-    /// A machine's disk is damaged: what it held may be lost, and said to be.
+    /// Records that a machine's disk is damaged, so that it may lose data and report that.
     pub(super) fn damaged(&self, machine: NodeId) {
         self.lock().machines.entry(machine).or_default().damaged = true;
     }
@@ -179,7 +178,7 @@ impl Overseer {
         overseen.in_force.keys().map(|group| (*group, leader(group))).collect()
     }
 
-    /// Whether these machines hold a quorum of every group, whichever members are in force.
+    /// Whether these machines hold a quorum of every group, in every configuration that may be in effect.
     pub(super) fn have_quorum(&self, core: &[NodeId]) -> bool {
         let overseen = self.lock();
         overseen.unpurged().all(|(&group, members)| {
@@ -189,12 +188,12 @@ impl Overseer {
         })
     }
 
-    /// Whether every group gets by without what a machine's disk holds.
+    /// Whether every group can recover from the loss of a machine's disk.
     pub(super) fn gets_by_without(&self, machine: NodeId) -> bool {
         let overseen = self.lock();
         overseen.unpurged().all(|(&group, members)| {
             let own = (group, ReplicaId(0))..=(group, ReplicaId(u64::MAX));
-            // Whose directory is lost leaves; everybody else stays.
+            // Replicas with wiped directories leave, and all others stay.
             let wanted: Vec<_> = overseen.places.range(own).map(|((_, replica), _)| *replica).collect();
             members.get_by(&wanted, |replica| {
                 let place = overseen.places.get(&(group, replica));
@@ -203,7 +202,7 @@ impl Overseer {
         })
     }
 
-    /// Whether something that a disk lost is not made good yet.
+    /// Whether any disk loss is still unrepaired.
     pub(super) fn misses_something(&self) -> bool {
         let overseen = self.lock();
         overseen.machines.values().any(|watched| watched.damaged)
@@ -212,7 +211,7 @@ impl Overseer {
             })
     }
 
-    /// A group's replicas in a line each, as they were when they last did something.
+    /// Describes each replica of a group in a line, as of its last step.
     pub(super) fn describe(&self, group: GroupId) -> String {
         let overseen = self.lock();
         let known = overseen.machines.iter().filter_map(|(&machine, watched)| {
@@ -222,20 +221,20 @@ impl Overseer {
         known.collect()
     }
 
-    /// The first thing that did not hold.
+    /// The first violation.
     pub(super) fn failure(&self) -> Option<Failure> {
         self.lock().violation.clone().map(Failure::from)
     }
 
-    /// How often what was met.
+    /// The counts of situations.
     pub(super) fn counts(&self) -> BTreeMap<&'static str, u64> {
         self.lock().counts.clone()
     }
 
-    /// Gives every core its inputs once more, without the shell. Returns how many there were.
+    /// Replays each core's inputs without the shell. Returns the number of inputs.
     ///
     /// # Errors
-    /// Where one does something else than it did.
+    /// If a core behaves differently.
     pub(super) fn replay(&self) -> Result<u64, Failure> {
         let mut inputs = 0;
         for (&machine, watched) in &mut self.lock().machines {
@@ -268,7 +267,7 @@ impl Watched {
     }
 
     fn holds(&self, group: GroupId, position: Position) -> bool {
-        // It held it before its disk was damaged, as far as anybody can tell.
+        // Assume that it held the position before its disk was damaged.
         self.damaged || self.kept.as_ref().is_some_and(|kept| kept.holds(group, position))
     }
 }
@@ -477,7 +476,7 @@ impl Overseen {
                     .map_or(Ok(()), |committed| read_index::served(group, host(machine), committed, *index));
                 self.judge(verdict);
             }
-            // Nodes keep no lease by the log, and ask again.
+            // Nodes do not use log-based leases, and retry such reads.
             Output::ReadRefused { read, .. } | Output::ReadInherited { read, .. } => {
                 self.count("reads-refused");
                 self.of(machine).groups.entry(group).or_default().reads.remove(read);
@@ -498,7 +497,7 @@ impl Overseen {
         }
     }
 
-    /// No promise leaves before the disk holds it, and only leaders speak as such.
+    /// Checks that no promise is sent before it is durable, and that only leaders send a leader's messages.
     fn sends(&mut self, machine: NodeId, group: GroupId, message: &Message) {
         self.vote_quorum.sent(group, message);
         self.of(machine).said.note(group, message);
@@ -518,7 +517,7 @@ impl Overseen {
 
     fn commits(&mut self, machine: NodeId, group: GroupId, index: Index, node: &Node, log: &LogIndex) {
         let overlooked = self.of(machine).groups.entry(group).or_default();
-        // What it is told of only now may have been committed before it led.
+        // A commit that it learns of only now may predate its leadership.
         let counted = node.replica(group).filter(|replica| overlooked.marks.has_committed_as_leader(replica));
         let counted = counted.map_or(Ok(()), |replica| {
             let (term, commit) = (replica.role().term, replica.commit());
@@ -531,7 +530,7 @@ impl Overseen {
         let mut differs = None;
         let ledger = self.committed.entry(group).or_default();
         for at in (first.0..=index.0).map(Index) {
-            // What lies before the log's start is part of a state, and states are compared.
+            // Entries before the log's start are in the state, and states are compared.
             let Some(term) = log.term_at(group, at) else { continue };
             let known = *ledger.entry(at).or_insert_with(|| {
                 fresh += 1;
@@ -556,7 +555,7 @@ impl Overseen {
         self.check_durability(group, index, node, log);
     }
 
-    /// What a leader decides to be committed is on the disks of a quorum.
+    /// Checks that a leader's commit is durable on a quorum.
     fn check_durability(&mut self, group: GroupId, index: Index, node: &Node, log: &LogIndex) {
         let decided = self.decided.entry(group).or_default();
         let Some(replica) = node.replica(group) else { return };
@@ -568,7 +567,7 @@ impl Overseen {
         let position = Position::new(index, term);
         let holds = |voter| match self.places.get(&(group, voter)) {
             Some(machine) => self.machines[machine].holds(group, position),
-            // It held it when it was counted.
+            // A wiped replica counts if it held the entry at the time.
             None => self.lost.get(&(group, voter)).is_some_and(|kept| kept.holds(group, position)),
         };
         let members = replica.configuration();
@@ -663,7 +662,7 @@ impl Overseen {
 
     fn applied(&mut self, machine: NodeId, group: GroupId, index: Index, digest: u128) {
         self.audit_applied(machine, group, index);
-        // A replica that has ended may still be heard of: that is nothing of its successor's.
+        // A late report from a removed replica does not concern its successor.
         if let Some(known) = self.of(machine).groups.get_mut(&group) {
             known.applied = index;
         }

@@ -32,7 +32,7 @@ const SEARCH_LEVEL: u32 = 9;
 const TRIAL_PARTITIONS: u32 = 8;
 const DEFAULT_PARTITIONS: u32 = 64;
 
-/// What a run is like.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
     /// What both engines draw.
@@ -42,7 +42,7 @@ pub(super) struct Profile {
     pub(super) tls: bool,
     /// How often the store is made durable.
     pub(super) persist_interval: Duration,
-    /// What snapshots may take of the network; zero: all of it.
+    /// The bandwidth limit for snapshots. Zero means unlimited.
     pub(super) snapshot_bytes_per_second: u64,
     /// How long a node works on a request.
     pub(super) request_timeout: Duration,
@@ -50,7 +50,7 @@ pub(super) struct Profile {
     pub(super) bounds: u64,
     /// Whether there are clients that run transactions.
     pub(super) transactions: bool,
-    /// Whether the nodes stand in three regions.
+    /// Whether the nodes are in three regions.
     pub(super) regions: bool,
     /// Whether the run counts the messages of statements.
     pub(super) scaling: bool,
@@ -60,7 +60,7 @@ pub(super) struct Profile {
     pub(super) databases: bool,
     /// The count that a repartitioning alternates with.
     pub(super) other_partitions: u32,
-    /// The feature level that nodes can do until they are upgraded.
+    /// The feature level that nodes support until they are upgraded.
     pub(super) first_level: FeatureLevel,
 }
 
@@ -134,21 +134,21 @@ impl Profile {
         profile
     }
 
-    /// Five nodes in three regions, where nothing breaks by chance.
+    /// Five nodes in three regions, without random faults.
     pub(super) fn of_regions() -> Self {
         let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (5, 4);
         Self { regions: true, ..calm }
     }
 
-    /// So many nodes with default settings, where nothing breaks by chance.
+    /// This many nodes with default settings, without random faults.
     pub(super) fn of_scaling(nodes: u8) -> Self {
         let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (nodes.into(), DEFAULT_PARTITIONS);
         Self { scaling: true, ..calm }
     }
 
-    /// The cluster of an availability trial, where nothing breaks by chance.
+    /// The cluster of an availability trial, without random faults.
     pub(super) fn of_trial(trial: Trial) -> Self {
         let mut calm = Self::healthy(Setup::default());
         (calm.shared.hosts, calm.shared.groups) = (trial.scenario.nodes.into(), TRIAL_PARTITIONS);
@@ -193,7 +193,7 @@ fn small(number: u32) -> u8 {
     u8::try_from(number).expect("there are few of everything")
 }
 
-/// What the run is like now. Everybody asks here, so that all of it becomes calm at once.
+/// The current fault conditions. They are shared, so that all faults can end at once.
 #[derive(Clone, Debug)]
 pub(super) struct Conditions {
     profile: Arc<Mutex<profile::Profile>>,
@@ -204,7 +204,7 @@ pub(super) struct Conditions {
 }
 
 impl Conditions {
-    /// Calm ones: a cluster that comes about has no quorum to lose yet.
+    /// Starts without faults, since a cluster that is still forming has no quorum to spare.
     pub(super) fn new(mut profile: profile::Profile) -> Self {
         profile.calm_down();
         Self {
@@ -236,7 +236,7 @@ impl Conditions {
         slow.get(&(node, thread)).copied().unwrap_or_default()
     }
 
-    /// Asks for something.
+    /// Accesses the current profile.
     pub(super) fn ask<T>(&self, what: impl FnOnce(&mut profile::Profile) -> T) -> T {
         what(&mut self.profile.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -1,4 +1,4 @@
-//! Three regions with a client each: every figure of `docs/reference/performance.md` is measured here and held against its bound.
+//! Three regions with a client each: every figure of `docs/reference/performance.md` is measured here and checked against its bound.
 //!
 //! First region A has all voters, and B and C a learner each. Then every region has one voter. In both layouts each region
 //! loses its power once. Time passes in the network, the disks and timers; the processor takes none.
@@ -31,7 +31,7 @@ use crate::{
     madsim::outcome::Failure,
 };
 
-/// Where a machine stands.
+/// The region of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Region {
     A,
@@ -69,9 +69,9 @@ impl Region {
 
 /// Until leaders and clients are back where they belong.
 const SETTLE: Duration = Duration::from_secs(35);
-/// Milliseconds that a request may take beside its ways between regions.
+/// Milliseconds that a request may take beyond its latency between regions.
 const SLACK: u128 = 15;
-/// Milliseconds without writes where the leaders are lost, at most.
+/// The longest write outage after the leaders are lost, in milliseconds.
 const FAILOVER: u128 = 5_000;
 
 /// A ring of accounts, a write to it, and two reads whose results are known.
@@ -166,7 +166,7 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// Tells a figure, which must lie within these milliseconds.
+    /// Reports a measurement, which must lie within these milliseconds.
     fn figure(&self, what: &str, time: Duration, bounds: Range<u128>) -> Result<(), Failure> {
         let line = format!("{:<16} {what:<36} {:>7.1} ms", self.layout, time.as_secs_f64() * 1e3);
         self.cluster.tell("figure", &line);
@@ -230,7 +230,7 @@ impl Stage<'_> {
             for round in 0..20 {
                 let (took, age) = self.read(from, v1::Consistency::Eventual).await?;
                 longest = longest.max(took);
-                // A node asks how old its state is more often while somebody reads.
+                // A node refreshes the age of its state more often while it serves reads.
                 oldest = if round < 10 { age } else { oldest.max(age) };
                 sleep(Duration::from_millis(30)).await;
             }
@@ -333,7 +333,7 @@ impl Stage<'_> {
         sleep(Duration::from_secs(5)).await;
         self.write(from).await?;
         let took = self.write(from).await?;
-        // Without A, the leader may be in C: a way more.
+        // Without A, the leader may be in C, which adds a round trip.
         let detour = if lost == A { majority } else { 0 };
         self.figure("  later writes", took, majority..majority + detour + SLACK)?;
         // The client of that region finds another node, and has to come back for the next measurement.
@@ -373,7 +373,7 @@ impl Stage<'_> {
         after(5_000, ["up", "alive"]).await
     }
 
-    /// Learners go on answering and say how old that is; nobody takes a write.
+    /// Learners keep serving reads and report their age, but no node accepts writes.
     async fn lose_all_voters(&mut self) -> Result<(), Failure> {
         // This leaves the projection in B behind the safe timestamp, and its next refresh finds no oracle.
         self.cypher(B, TOTAL, QueryOptions::default()).await?;

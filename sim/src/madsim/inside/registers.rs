@@ -1,9 +1,8 @@
-//! Registers: what clients ask of them and are told, and whether that has an explanation.
+//! The register workload, and a white-box linearizability check for it.
 //!
-//! Every write has a value of its own, and the graph keeps all versions of an entity in order, with
-//! their places in the log. So the order of the writes is known, and one pass decides what is a
-//! search elsewhere: each operation must fit into that order between its call and its answer. It is
-//! stricter than the search that uses only what clients saw, which is made too.
+//! Every write has a unique value, and the graph keeps all versions of an entity with their log indexes. So the order of writes is known,
+//! and one pass replaces a search: each operation must fit into that order between its invocation and its response. This is stricter than
+//! the black-box search, which also runs.
 
 use std::collections::BTreeMap;
 
@@ -19,24 +18,24 @@ use crate::{
 /// The value that every register begins with.
 pub(super) const FIRST: &str = "first";
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) enum Ask {
-    /// To write this value.
+    /// Write a value.
     Write {
         /// Which register.
         register: u64,
-        /// A value that nobody else writes.
+        /// A unique value.
         value: String,
     },
-    /// To read.
+    /// Read the value.
     Read {
         /// Which register.
         register: u64,
     },
 }
 
-/// What it is told.
+/// A client's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) enum Told {
     /// The value was written.
@@ -100,10 +99,10 @@ pub(super) struct Version {
     pub(super) index: Index,
 }
 
-/// Checks a register. `versions` are those it had, oldest first; `refused` were refused for good.
+/// Checks a register. `versions` are those it had, oldest first; `refused` are values whose writes definitely failed.
 ///
 /// # Errors
-/// What has no explanation.
+/// A description of the anomaly.
 pub(super) fn check<'h>(
     versions: &[Version],
     operations: impl IntoIterator<Item = &'h Operation<Ask, Told>>,
@@ -133,7 +132,7 @@ pub(super) fn check<'h>(
                 }
                 spans.push(span(at, *answered));
             }
-            // It may take effect at any time after it was asked for.
+            // It may take effect at any time after its invocation.
             (Ask::Write { value, .. }, End::Unknown) => {
                 spans.extend(places.get(value.as_str()).map(|&at| span(at, TrueTime::MAX)));
             }
@@ -161,7 +160,7 @@ struct Span {
     answered: TrueTime,
 }
 
-/// What was answered before something else was asked must not stand behind it, nor have seen what that was to write.
+/// Checks real-time order: an operation that ended before another began must not be ordered after it, or have seen its write.
 fn in_order(versions: &[Version], spans: Vec<Span>) -> Result<(), String> {
     let mut by_answer = spans.clone();
     by_answer.sort_by_key(|span| span.answered);

@@ -1,4 +1,4 @@
-//! A run of one seed in this process: the simulation is set up, played, and what came of it told.
+//! Sets up and runs one seed in this process, and reports its outcome.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ use crate::{
     profile::{Scale, Setup},
 };
 
-/// A run that takes longer than this, in simulated time, hangs.
+/// A run that exceeds this simulated time counts as hung.
 const TIME_LIMIT: Duration = Duration::from_secs(1_800);
 
 /// What is run.
@@ -44,22 +44,22 @@ const TIME_LIMIT: Duration = Duration::from_secs(1_800);
 pub struct Settings {
     /// The seed.
     pub seed: u64,
-    /// How much it holds, and how often replication fails.
+    /// The run's size, and how often replication fails.
     pub setup: Setup,
     /// Whether there are clients that run transactions.
     pub transactions: bool,
     /// Whether the run is that of three regions.
     pub regions: bool,
-    /// The choices to make, where they are not those of the seed.
+    /// The schedule, if it overrides the seed's choices.
     pub schedule: Option<Schedule>,
-    /// A file for what clients asked and were told.
+    /// A file for the client history.
     pub history: Option<PathBuf>,
 }
 
 /// Messages of panics, wherever they were caught.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Runs a seed. Once only in a process: what a run leaves behind would change the next one.
+/// Runs a seed. Call it only once in a process, because a run's leftover state would change the next.
 #[must_use]
 pub fn run(settings: &Settings) -> Outcome {
     run_on(Nodes::default(), settings, Mutations::default()).0
@@ -72,11 +72,11 @@ pub(super) struct Nodes {
     pub(super) to_be_upgraded: bool,
     pub(super) has_databases: bool,
     pub(super) trial: Option<Trial>,
-    /// So many, whose messages are counted.
+    /// The number of nodes in a run that counts messages.
     pub(super) scaling: Option<u8>,
 }
 
-/// The same on other nodes.
+/// Like `run`, with other node settings.
 pub(super) fn run_on(nodes: Nodes, settings: &Settings, mutations: Mutations) -> (Outcome, Feedback) {
     let seed = settings.seed;
     let previous = std::panic::take_hook();
@@ -171,7 +171,7 @@ fn simulate(
     };
     // A panic is in the list of panics already.
     let mut report = catch_unwind(AssertUnwindSafe(|| runtime.block_on(scenario))).unwrap_or_default();
-    // What broke first says most.
+    // The first violation is the most informative.
     report.failure = overseer.failure().or(report.failure);
     match overseer.replay() {
         Ok(inputs) => drop(report.situations.insert("inputs-replayed", inputs)),

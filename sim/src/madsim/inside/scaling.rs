@@ -175,7 +175,7 @@ impl Stage<'_> {
         Ok(clients * each)
     }
 
-    /// Tells the messages of a statement in all and at the busiest node. Returns the former.
+    /// Reports a statement's messages in total and at the busiest node. Returns the total.
     async fn measure(&self, name: &str, text: &'static str, clients_a_node: usize) -> Result<f64, Failure> {
         let (before, began) = (self.messages(), TimeHandle::current().elapsed());
         let statements = self.run_all(text, clients_a_node).await? as f64;

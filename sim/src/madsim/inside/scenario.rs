@@ -1,4 +1,4 @@
-//! A run from beginning to end, as it happens inside the simulation.
+//! The phases of a run inside the simulation.
 
 use std::{collections::BTreeMap, fs::File, io::BufWriter, path::PathBuf, sync::Arc, time::Duration};
 
@@ -52,7 +52,7 @@ use crate::{
     profile,
 };
 
-/// The number of the client that only looks.
+/// The number of the observer client.
 pub(super) const OBSERVER: u8 = 200;
 /// How soon a healthy cluster must answer a client.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,7 +64,7 @@ const STRIKE_WITHIN: Duration = Duration::from_millis(60);
 /// Rounds in which an upgraded cluster may raise its feature level.
 const UPGRADE_ROUNDS_MAX: u32 = 12;
 
-/// What a run is made of.
+/// The parameters of a run.
 pub(super) struct Run {
     pub(super) profile: Profile,
     pub(super) conditions: Conditions,
@@ -72,11 +72,11 @@ pub(super) struct Run {
     pub(super) load: Load,
     pub(super) false_alarms: FalseAlarms,
     pub(super) certificates: Certificates,
-    /// A file for what clients asked and were told.
+    /// A file for the client history.
     pub(super) history: Option<PathBuf>,
 }
 
-/// What the run itself found.
+/// The scenario's own findings.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) failure: Option<Failure>,
@@ -160,7 +160,7 @@ fn met(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
     met
 }
 
-/// Where a run is played.
+/// The environment of a run.
 struct Stage {
     cluster: Arc<Cluster>,
     overseer: Overseer,
@@ -370,14 +370,14 @@ impl Stage {
         }
     }
 
-    /// Only machines that hold a quorum of every group live on, undisturbed; they must serve.
+    /// The liveness phase: only a core of machines with a quorum of every group stays up, and it must serve.
     async fn run_core(&self, clients: &Clients, workload: Option<&Workload>) -> Result<(), Failure> {
         let cluster = &self.cluster;
         let sound = cluster.nodes().iter().filter(|node| !cluster.is_damaged(node)).map(|node| node.id);
         let enough = |core: &[NodeId]| self.overseer.have_quorum(core);
         let drawn = self.run.dice.with(|choices| atlas::draw_core(choices, sound.collect(), enough));
         let Some(core) = drawn else {
-            // Only what disks lose can leave no quorum, and the atlas keeps that to a minority.
+            // Only data loss can destroy a quorum, and the atlas limits that to a minority.
             let what = "no set of sound nodes holds a quorum of every group";
             return Err(Violation::new(Check::Liveness, what).into());
         };
@@ -395,7 +395,7 @@ impl Stage {
         let end = TimeHandle::current().elapsed() + liveness::WAIT_TIMEOUT;
         while clients.liveness().first_idle(clients.groups()).is_some() || commits().is_err() {
             if !self.overseer.have_quorum(&core) {
-                // A change of members that was under way when the core was drawn needs somebody else by now.
+                // A membership change that was in progress when the core was drawn now needs a node outside it.
                 cluster.note("cores-outgrown", &format!("{numbers:?}"));
                 return Ok(());
             }
@@ -411,7 +411,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Mends everything, and waits until the cluster says that all is well and answers its clients.
+    /// Heals all faults, and waits until the cluster reports itself healthy and answers clients.
     async fn heal(
         &self,
         observer: &NodeHandle,
@@ -434,7 +434,7 @@ impl Stage {
         Ok(client)
     }
 
-    /// Writes down what clients asked and were told, where somebody wants that.
+    /// Writes the client history, if it was requested.
     fn export(&self, book: &Book) {
         let Some(path) = &self.run.history else { return };
         let written = File::create(path)

@@ -55,7 +55,7 @@ pub(super) struct AuditedStore {
     has_databases: bool,
     /// Whether its replicas take room on a finite disk.
     has_weight: bool,
-    /// One in so many requests begins a flush, which ends with the next request. `None`: each flushes at once.
+    /// One in this many requests begins a flush, which ends with the next request. `None`: each flushes at once.
     flush_every: Option<u64>,
     flushes: Arc<Mutex<Flushes>>,
 }

@@ -68,7 +68,7 @@ pub(super) enum Feature {
 }
 
 impl Feature {
-    /// Each is enabled in one of so many runs: with transactions, and without. Zero means never.
+    /// Each is enabled in one in this many runs: with transactions, and without. Zero means never.
     const ODDS: [(Self, u64, u64); 27] = [
         (Self::Registers, 12, 1),
         (Self::Constraints, 3, 0),

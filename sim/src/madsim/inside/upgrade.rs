@@ -1,5 +1,5 @@
-//! A rolling upgrade among the faults: all nodes begin as a program of a lower feature level, and each is started again as
-//! today's. The level rises when all of them meet, and reaches nodes and partitions whenever the faults let it.
+//! A rolling upgrade during faults: all nodes start at a lower feature level, and each restarts as the current program. The level rises
+//! once all nodes are connected, and spreads to nodes and partitions as the faults allow.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, period: Duration) {
         madsim::task::spawn(async move {
             cluster.outlast(wait).await;
             cluster.upgrade(&machine);
-            // One that is down is started by whoever ended it.
+            // A node that is down is restarted by the fault that killed it.
             cluster.resume(&machine);
             if cluster.is_up(&machine) {
                 cluster.kill(&machine, End::Killed);
@@ -42,7 +42,7 @@ pub(super) fn begin(cluster: &Arc<Cluster>, dice: &Dice, period: Duration) {
     }
 }
 
-/// Takes note when the level has risen. For the observer's machine.
+/// Records when the level has risen. It runs on the observer's machine.
 pub(super) async fn watch(cluster: Arc<Cluster>, client: Client) {
     while !client
         .status_now()
@@ -54,12 +54,12 @@ pub(super) async fn watch(cluster: Arc<Cluster>, client: Client) {
     cluster.note(RAISED, "");
 }
 
-/// Whether that was seen.
+/// Whether the rise was observed.
 pub(super) fn has_risen(cluster: &Cluster) -> bool {
     cluster.count_of(RAISED) > 0
 }
 
-/// Waits until a healed cluster has today's level, and every replica has.
+/// Waits until a healed cluster and all its replicas are at the current level.
 pub(super) async fn ends(client: &Client) -> Verdict {
     let end = TimeHandle::current().elapsed() + WAIT_TIMEOUT;
     loop {

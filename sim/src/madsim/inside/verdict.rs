@@ -1,4 +1,4 @@
-//! What must hold in the end, when everything was healed.
+//! The final checks of a healed cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
     madsim::outcome::Failure,
 };
 
-/// How long the cluster may take to serve, and its members to hold the same, once all is healed.
+/// How long a healed cluster may take to serve and to converge.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -31,10 +31,10 @@ fn failure(check: Check, message: impl Into<String>) -> Failure {
     Violation::new(check, message).into()
 }
 
-/// Waits until the cluster says that it serves and no replica says that something is wrong.
+/// Waits until the cluster reports that it serves, and no replica reports a problem.
 ///
 /// # Errors
-/// Where it does not within [`WAIT_TIMEOUT`].
+/// If it does not within [`WAIT_TIMEOUT`].
 pub(super) async fn serves(client: &Client) -> Result<(), Failure> {
     let began = TimeHandle::current().elapsed();
     loop {
@@ -70,10 +70,10 @@ fn wrong_with(status: &v1::StatusResponse) -> Option<String> {
     })
 }
 
-/// All members of all partitions hold the same state at one position of the log.
+/// Checks that all members of each partition have the same state at one log position.
 ///
 /// # Errors
-/// Where they do not, or do not get there.
+/// If they do not, or do not get there.
 pub(super) async fn converges(client: &Client) -> Result<(), Failure> {
     for partition in 0..client.partitions().await.map_err(|error| unanswered(&error))? {
         let (partition, began) = (PartitionId(partition), TimeHandle::current().elapsed());
@@ -91,8 +91,7 @@ fn unanswered(error: &ClusterError) -> Failure {
     failure(Check::Liveness, error.to_string())
 }
 
-/// Compares a partition's members once; says what is missing where one has no state at the marker, as it
-/// was sent a later one.
+/// Compares a partition's members once. The inner error names a member that skipped the marker by installing a later snapshot.
 async fn converged(client: &Client, partition: PartitionId) -> Result<Result<(), String>, Failure> {
     let cluster = client.refresh().await.map_err(|error| unanswered(&error))?;
     let index = client.start_verify(partition).await.map_err(|error| unanswered(&error))?;
@@ -130,10 +129,10 @@ async fn digest(
     }
 }
 
-/// Waits until the nodes have brought everything that they took to its partition.
+/// Waits until the nodes have delivered all queued writes to their partitions.
 ///
 /// # Errors
-/// Where they do not within [`WAIT_TIMEOUT`], or a partition refused something.
+/// If they do not within [`WAIT_TIMEOUT`], or a partition refused something.
 pub(super) async fn delivers(client: &Client) -> Result<(), Failure> {
     let began = TimeHandle::current().elapsed();
     loop {
@@ -153,12 +152,11 @@ pub(super) async fn delivers(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// What clients were told has a sequential explanation, and nothing acknowledged is lost; of what a single node
-/// acknowledged, nothing but what was lost with a disk. Returns whether the search that uses only what clients saw came to
-/// an end.
+/// Checks that the history is linearizable, and that no acknowledged write is lost, except queued writes on a lost disk. Returns whether
+/// the black-box search reached a verdict.
 ///
 /// # Errors
-/// The first thing that has none.
+/// The first anomaly.
 pub(super) async fn explains(
     client: &Client,
     registers: &[Register],
@@ -204,16 +202,16 @@ pub(super) async fn explains(
     judge(book, &effects)
 }
 
-/// What came of the search for a sequential explanation.
+/// The result of the linearizability search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Judged {
-    /// There is one.
+    /// The history is linearizable.
     Explained,
-    /// It took too long, which says nothing.
+    /// The search ran out of steps.
     Undecided,
 }
 
-/// The checks that use only what clients saw; `effects` is where values stand, for speed.
+/// Runs the black-box checks. `effects` has the log index of each value, which speeds up the search.
 fn judge(book: &Book, effects: &BTreeMap<String, Index>) -> Result<Judged, Failure> {
     sessions::check::<registers::Register>(&book.sessions)
         .map_err(|anomaly| failure(Check::SessionGuarantees, anomaly.to_string()))?;

@@ -1,9 +1,7 @@
-//! The network between the nodes: connections that are slow, hang, break, and cross no partition.
+//! The simulated TCP network: connections can be slow, hang, break, or be partitioned.
 //!
-//! A connection is two pipes of bytes in order, as TCP gives them. A link that is cut lets nothing
-//! through in its direction, in either a connection's life or its beginning: what was sent waits
-//! and arrives when the link is whole again, an end of file and a reset included. So a partition
-//! looks to both sides as it does outside: like silence.
+//! A connection is two ordered byte pipes. A cut link blocks its direction, both for data and for new connections. What was sent, including
+//! an end of file or a reset, waits and arrives once the link heals. So both sides see a partition as silence, as in a real network.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -33,12 +31,12 @@ use super::{
     stream::Stream,
 };
 
-/// Bytes on their way in one direction of a connection, at most.
+/// The maximum bytes in flight in one direction of a connection.
 const PIPE_BYTES_MAX: usize = 4 << 20;
 /// How long a segment travels, in microseconds, unless it is late or lost.
 const LATENCY_MICROS: std::ops::Range<u64> = 100..2_000;
 
-/// Whether a process still runs: what one that crashed inside a disk operation says is not heard.
+/// Whether a machine has halted inside a disk operation, after which its traffic is dropped.
 pub(super) type IsHalted = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
 
 /// One direction of the connections that one end of a link has dialled.
@@ -90,18 +88,18 @@ struct State {
     cut: BTreeSet<(NodeId, NodeId)>,
     impairments: BTreeMap<Path, Impairment>,
     pipes: Vec<Weak<Pipe>>,
-    /// Who wants to connect where it cannot be done now.
+    /// Tasks whose connection attempts are blocked.
     hanging: Vec<Waker>,
     segments: BTreeMap<Path, u64>,
     is_halted: Option<IsHalted>,
     conditions: Option<Conditions>,
 }
 
-/// A node's processes, one after the other.
+/// The successive processes of a node.
 #[derive(Clone, Copy, Debug, Default)]
 struct Life {
     number: u64,
-    /// The machine has no power: it does not even refuse.
+    /// The machine has no power, so it does not even refuse connections.
     dark: bool,
 }
 
@@ -123,9 +121,9 @@ struct Flow {
     segments: VecDeque<(Instant, Bytes)>,
     bytes: usize,
     last_due: Option<Instant>,
-    /// The sender is done: nothing comes behind the segments.
+    /// When the sender closed the pipe. Nothing follows the queued segments.
     ended: Option<Instant>,
-    /// From then on both sides are told that the connection is gone.
+    /// The time from which both sides see the connection as broken.
     broken: Option<Instant>,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -160,7 +158,7 @@ impl Wires {
         self.0.time.now_instant()
     }
 
-    /// Who tells whether a machine has crashed, and how the network fares.
+    /// Sets the sources of the halted state and of the network conditions.
     pub(super) fn ask(&self, is_halted: IsHalted, conditions: Conditions) {
         let mut state = self.state();
         (state.is_halted, state.conditions) = (Some(is_halted), Some(conditions));
@@ -173,7 +171,7 @@ impl Wires {
         state.addresses.insert(node, ip);
     }
 
-    /// A machine stands in a region.
+    /// Puts a machine in a region.
     pub(super) fn place(&self, node: NodeId, region: Region) {
         self.state().regions.insert(node, region);
     }
@@ -205,7 +203,7 @@ impl Wires {
         self.stir();
     }
 
-    /// All links are whole.
+    /// Heals all links.
     pub(super) fn heal(&self) {
         self.state().cut.clear();
         self.state().impairments.clear();
@@ -222,7 +220,7 @@ impl Wires {
         pipes.len() / 2
     }
 
-    /// A process has ended. Where its machine lives on, that tells the others at once.
+    /// Ends a process. If its machine stays up, peers are notified at once.
     pub(super) fn end(&self, node: NodeId, dark: bool) {
         let mut state = self.state();
         let life = state.lives.entry(node).or_default();
@@ -238,7 +236,7 @@ impl Wires {
         }
     }
 
-    /// The machine has power again: connections of the process before are refused.
+    /// Powers a machine on, which then refuses the previous process's connections.
     pub(super) fn begin(&self, node: NodeId) {
         self.state().lives.entry(node).or_default().dark = false;
         self.reset(node);
@@ -274,7 +272,7 @@ impl Wires {
         state.pipes.iter().filter_map(Weak::upgrade).filter(|pipe| wanted(pipe)).collect()
     }
 
-    /// Lets everybody who waits look again.
+    /// Wakes all waiting tasks.
     fn stir(&self) {
         for pipe in self.pipes(|_| true) {
             pipe.flow().wake();
@@ -319,7 +317,7 @@ impl Wires {
     /// Begins to listen.
     ///
     /// # Errors
-    /// Where the address is another node's, or taken.
+    /// If the address is another node's, or taken.
     pub(super) fn listen(&self, node: NodeId, address: SocketAddr) -> io::Result<Box<dyn Acceptor>> {
         let mut state = self.state();
         let own = state.addresses.get(&node).copied();
@@ -340,7 +338,7 @@ impl Wires {
         Ok(Box::new(Listener { wires: self.clone(), address, life }))
     }
 
-    /// Connects. Hangs where nothing gets through, or nobody is there to refuse.
+    /// Connects. Hangs if the link is cut, or the machine has no power.
     pub(super) async fn connect(self, from: NodeId, to: SocketAddr) -> io::Result<Box<dyn Connection>> {
         let Some(other) = self.state().nodes.get(&to.ip()).copied() else {
             return Err(io::ErrorKind::HostUnreachable.into());
@@ -435,7 +433,7 @@ impl Drop for Listener {
     fn drop(&mut self) {
         let mut state = self.wires.state();
         let own = state.listeners.get(&self.address).is_some_and(|found| found.life == self.life);
-        // Those who were not accepted are dropped outside the lock: that ends their connections.
+        // Unaccepted connections are dropped outside the lock, which closes them.
         let gone = if own { state.listeners.remove(&self.address) } else { None };
         drop(state);
         drop(gone);
@@ -449,7 +447,7 @@ struct Endpoint {
     life: u64,
     read: Arc<Pipe>,
     write: Arc<Pipe>,
-    /// When the reader looks again, and whom that wakes.
+    /// The reader's next wake-up, and its waker.
     timer: Option<(Instant, Waker, Pin<Box<Sleep>>)>,
 }
 
@@ -532,7 +530,7 @@ impl AsyncWrite for Endpoint {
         }
         let now = self.wires.now();
         let latency = self.wires.latency(self.write.path);
-        // The news that the other side is gone comes from there.
+        // The notice that the peer is gone travels on the incoming path.
         let deaf = self.wires.state().blocks(self.read.path);
         let mut flow = self.write.flow();
         if !deaf && flow.broken.is_some_and(|at| at <= now) {
@@ -580,11 +578,11 @@ impl Endpoint {
 impl Drop for Endpoint {
     fn drop(&mut self) {
         if self.wires.is_mute(self.owner, self.life) {
-            // The end of its process was told, or will be when its machine is up again.
+            // Its process's end was announced, or will be when its machine is up again.
             return;
         }
         self.finish();
-        // Whoever still sends to this side hears that nobody reads.
+        // A peer that keeps sending learns that this side is closed.
         let at = self.wires.now() + self.wires.latency(self.write.path);
         break_at(&self.read, at);
     }

@@ -18,7 +18,7 @@ struct Deposed {
     leadership: Leadership,
     oracle: Oracle<Waiter>,
     steps_down_at: u64,
-    /// A quorum answered its last heartbeat round before the election, and the replies are still under way.
+    /// A quorum answered its last heartbeat round before the election, and the replies are still in flight.
     is_confirmed_late: bool,
 }
 
@@ -155,7 +155,7 @@ impl OracleGroup {
     }
 }
 
-/// An oracle that reserves so many strides at a time.
+/// An oracle that reserves this many strides at a time.
 fn oracle(inherited: Index, reservation: u64) -> Oracle<Waiter> {
     let mut oracle = Oracle::new(inherited, reservation * Timestamp::STRIDE);
     oracle.use_strides();

@@ -1,4 +1,4 @@
-//! Carries out what the production state machines ask for, on the simulated cluster. A real node does that in `src/shell/coordinator`.
+//! Executes the production state machines' outputs on the simulated cluster. A real node does that in `src/shell/coordinator`.
 
 mod admission;
 pub(super) mod commit;

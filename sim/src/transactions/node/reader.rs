@@ -131,7 +131,7 @@ impl ValidationReader for Snapshot {
     }
 }
 
-/// The way to the partitions. Its durations count a step as a second.
+/// The reader's transport to the partitions. Its durations count a step as a second.
 struct Network<'a> {
     sim: &'a Sim,
     session: &'a Session,

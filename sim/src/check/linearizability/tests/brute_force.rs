@@ -1,9 +1,8 @@
-//! The definition, word by word: every subset, every permutation. For a handful of operations.
+//! A brute-force checker that tries every subset and permutation. It suits only a handful of operations.
 
 use super::*;
 
-/// Whether some of these calls, all that were answered among them, have an order that keeps to
-/// real time and explains the answers.
+/// Whether some subset of the calls that includes all answered ones has an order that respects real time and explains the answers.
 pub(super) fn is_linearizable(history: &Registered) -> bool {
     let mut rest: Vec<_> = history.operations.iter().collect();
     permute(&mut rest, 0)

@@ -1,4 +1,4 @@
-//! Many histories: against the other two ways to judge them, and of registers with faults.
+//! Generated histories, checked against the two other algorithms, and histories of faulty registers.
 
 use kotoba_db_cluster::graph::Cid;
 
@@ -11,7 +11,7 @@ use crate::{
     machine::{GraphAnswer, PlainGraph},
 };
 
-/// A tiny history that means nothing: about half of them have an explanation.
+/// A tiny random history. About half of them are linearizable.
 fn nonsense(seed: u64) -> Registered {
     let mut choices = Chooser::new(Seeded::new(seed));
     let mut below = |bound| choices.below(Topic::Client, 0, bound);
@@ -127,7 +127,7 @@ fn with_a_hint_missing_a_correct_history_takes_few_steps() {
     for seed in 0..20 {
         let simulation = Simulation { clients: 8, operations: 3_000, keys: 6, unknown: 200, fault: None };
         let (history, effects) = simulation.run_with_effects(seed);
-        // Nobody knows where every seventh operation stands.
+        // The log index of every seventh operation is unknown.
         let effect = |at: usize| effects.get(&at).copied().filter(|_| !at.is_multiple_of(7));
         let judgement = check_guided::<Registers>(&history, STEPS, &effect);
         assert_eq!(judgement, Judgement::Linearizable, "seed {seed}");

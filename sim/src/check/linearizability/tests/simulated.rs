@@ -1,12 +1,11 @@
-//! Histories of registers that are linearizable because each operation takes effect at one moment
-//! between its call and its answer, and of registers with a fault.
+//! Simulated register histories: linearizable by construction, or with one injected fault.
 
 use std::collections::BTreeMap;
 
 use super::*;
 use crate::choice::{Chooser, Seeded, Topic};
 
-/// What goes wrong, once.
+/// The fault, which is injected once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// A write is answered and forgotten.
@@ -15,7 +14,7 @@ pub(super) enum Fault {
     StaleRead,
     /// A write takes effect twice.
     DuplicateApplication,
-    /// A write takes effect behind the next one of its key, and is answered before it.
+    /// A write takes effect after the next write of its key, but is answered before it.
     Reordered,
 }
 

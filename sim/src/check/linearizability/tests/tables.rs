@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// One operation: the client, what it asks, from when, and what it is told when.
+/// One operation: its client, request, invocation time and response.
 type Row = (u32, RegisterOperation, TrueTime, Ended);
 
 fn history(rows: &[Row]) -> Registered {
@@ -181,7 +181,7 @@ fn a_witness_names_the_answer_and_what_was_expected() {
 
 #[test]
 fn steps_that_do_not_suffice_are_no_explanation() {
-    // Called first and done second, so that the first guess is wrong.
+    // Invoked first but applied second, so that the first guess is wrong.
     let history = history(&[(1, put(6), 0, Some((9, written(2)))), (2, put(5), 1, Some((3, written(1))))]);
     let unknown = Judgement::Unknown { group: GROUP, key: 1, steps: 2 };
     assert_eq!(check::<Registers>(&history, 2), unknown);
@@ -190,7 +190,7 @@ fn steps_that_do_not_suffice_are_no_explanation() {
 
 #[test]
 fn the_same_placed_operations_with_the_same_state_are_looked_at_once() {
-    // Twelve operations beside each other in any order: 12! orders, but only 2^12 sets.
+    // Twelve concurrent operations: 12! orders, but only 2^12 sets.
     let mut rows: Vec<Row> = (0..12).map(|client| (client, put_if(9, 5), 0, Some((9, refused(0))))).collect();
     rows.push((12, get(), 10, Some((11, found(5, 1)))));
     assert!(!is_linearizable(&history(&rows)));

@@ -6,9 +6,9 @@ use super::Disks;
 
 #[derive(Debug, Default)]
 pub(super) struct Space {
-    /// `None`: it has no end.
+    /// `None` means unlimited.
     capacity: Option<u64>,
-    /// What the replicas weigh, now and at most since the capacity was set.
+    /// The size of the replicas, now and at its peak since the capacity was set.
     stored: u64,
     stored_max: u64,
     /// What another program has left free.
@@ -23,7 +23,7 @@ impl Space {
 }
 
 impl Disks {
-    /// The disk has so much room beside what it holds now.
+    /// Limits the disk to this much space beyond its current contents.
     pub(in super::super) fn limit(&self, node: NodeId, room: Option<u64>) {
         self.with(node, |machine| {
             let Space { stored, left, .. } = machine.space;

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::check::{Check, Verdict, Violation, durability, recovery};
 
-/// Without a change of files, the log is audited at one flush in so many.
+/// Without a change of files, the log is audited at one flush in this many.
 const AUDIT_EVERY: u64 = 32;
 /// Magic, checksum and length of a file with commit indexes (`docs/internals/wal-format.md`).
 const COMMIT_HEADER_BYTES: usize = 12;

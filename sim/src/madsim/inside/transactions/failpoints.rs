@@ -45,7 +45,7 @@ use crate::{
 
 /// Keeps these choices apart from those about machines.
 pub(super) const CHOOSER: u32 = 1000;
-/// A failpoint is rare until the run has reached it so often.
+/// A failpoint is rare until the run has reached it this often.
 const RARE_ARRIVALS: u32 = 10;
 /// About how many different failpoints a round reaches.
 const FAILPOINTS_PER_ROUND: u64 = 18;
@@ -111,7 +111,7 @@ struct Schedule {
     arrivals: BTreeMap<Failpoint, (u32, bool)>,
     /// The failpoints that this round has reached.
     reached: BTreeSet<Failpoint>,
-    /// A fault strikes at the first new failpoint after so many.
+    /// A fault strikes at the first new failpoint after this many.
     strike_after: Option<usize>,
     /// An outage follows the next proposal.
     is_outage_due: bool,

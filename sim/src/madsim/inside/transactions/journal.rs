@@ -1,4 +1,4 @@
-//! What the workers did and were told, and the history that follows from it.
+//! The workers' requests and responses, and the history that is built from them.
 
 use std::collections::BTreeMap;
 

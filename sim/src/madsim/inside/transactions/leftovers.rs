@@ -1,4 +1,4 @@
-//! No lock or record outlives its transaction in a healed cluster. No client can ask for that, so the stores are looked into.
+//! Checks that no lock or record outlives its transaction in a healed cluster. Clients cannot see those, so it inspects the stores.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ impl Stores {
     pub(in super::super) fn set_layout(&self, layout: LayoutId) {
         self.1.get_or_init(|| layout);
     }
-    /// A node's store can be looked into as long as the node keeps what this returns.
+    /// Registers a node's store for inspection, for as long as the node keeps the returned handle.
     pub(in super::super) fn show(&self, node: String, store: &RedbStore) -> Arc<RedbStore> {
         let shown = Arc::new(store.clone());
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, Arc::downgrade(&shown));
@@ -79,7 +79,7 @@ pub(super) async fn are_removed(client: &Client, cluster: &Cluster, unavailable:
     Ok(())
 }
 
-/// `marks` are entries behind the last transaction: a store that has not come so far proves nothing.
+/// `marks` are entries after the last transaction. A store that has not reached them proves nothing.
 async fn look(
     client: &Client,
     stores: &Stores,

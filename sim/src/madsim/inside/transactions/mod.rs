@@ -222,7 +222,7 @@ impl Workload {
     /// Whether it has.
     ///
     /// # Errors
-    /// Where commits are missing.
+    /// If commits are missing.
     pub(super) fn is_served(&self) -> Verdict {
         let journal = lock(&self.journal);
         if journal.commits_owed == 0 {

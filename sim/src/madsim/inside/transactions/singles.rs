@@ -40,7 +40,7 @@ fn own_node(worker: &Worker) -> Entity {
 pub(super) fn draw(worker: &Worker, turn: &mut Turn) -> Option<SingleWrite> {
     let own = own_node(worker);
     keep_causal(worker, &mut turn.generator.known);
-    // Another client may revive its node at any time, so nobody could tell which life the relationship belongs to.
+    // Another client may revive its node at any time, so it would be unclear which incarnation the relationship belongs to.
     let is_ambiguous = |write: &SingleWrite| matches!(write, SingleWrite::CreateRelationship(_, [_, end]) if end.id < 0 && end.id != own.id());
     // `written_partition` needs the start node.
     let lacks_node = |write: &SingleWrite| {

@@ -39,7 +39,7 @@ use crate::{
     },
 };
 
-/// Longer than a node's own deadlines, so that its errors are heard.
+/// Longer than a node's own deadlines, so that its errors arrive.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Operations that share a focus.
 const FOCUS_OPERATIONS: Id = 10;
@@ -540,7 +540,7 @@ fn situation(statement: &Statement) -> &'static str {
     }
 }
 
-/// Gives up on a node that has fallen silent.
+/// Times out on a node that has stopped responding.
 pub(super) async fn within<T>(
     patience: Duration,
     work: impl Future<Output = Result<T, ClusterError>>,

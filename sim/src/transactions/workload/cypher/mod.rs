@@ -2,7 +2,7 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `statements` | draws statements that are likely to meet |
+//! | `statements` | draws statements that are likely to conflict |
 //! | `session` | runs a transaction as a node does: with restarts and replays |
 //! | `schema`, `key_history` | create and drop a unique key, and check when it is enforced |
 //! | `shared_reads` | readers that share a snapshot on a single node |
