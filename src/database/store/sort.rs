@@ -53,7 +53,7 @@ enum Source {
 }
 
 impl Sorter {
-    /// One that spills into `directory`.
+    /// Creates a sorter that spills into `directory`.
     pub fn new(directory: &Path, limits: SortLimits) -> Self {
         Self { directory: directory.into(), limits, buffer: Buffer::default(), spill: None }
     }
@@ -174,7 +174,7 @@ fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
     first_record(bytes)[LENGTHS_BYTES..].split_at(lengths(bytes).0)
 }
 
-/// The first bytes of a key, padded with zeros. It decides most comparisons without a look at the record.
+/// The first bytes of a key, padded with zeros. It decides most comparisons without reading the record.
 type Prefix = (u64, u64);
 
 fn prefix(key: &[u8]) -> Prefix {
@@ -229,7 +229,7 @@ impl Buffer {
     }
 }
 
-/// Runs that are being written, one behind the other.
+/// Runs that are being written, one after the other.
 #[derive(Debug)]
 struct Spill {
     file: BufWriter<File>,

@@ -1,8 +1,8 @@
 //! Small internal bounds for simulations.
 //!
-//! Pages, caches and batches hold thousands of items, and a simulated database holds dozens. Code that says `bound!(PAGE)`
-//! instead of `PAGE` lets a simulation shrink that bound, so that its runs cross it. `bound!(PAGE_BYTES, 512)` names the least
-//! value, which is 1 otherwise. Without the feature `model`, the macro is the constant and this module does not exist.
+//! Pages, caches and batches hold thousands of items, and a simulated database holds dozens. Code that writes `bound!(PAGE)`
+//! instead of `PAGE` lets a simulation shrink that bound, so that its runs cross it. `bound!(PAGE_BYTES, 512)` sets the minimum
+//! value, which defaults to 1. Without the feature `model`, the macro is the constant and this module does not exist.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! Hash tables that behave the same in every run, where a sorted map would take most of the time.
+//! Deterministic hash tables, for code in which a sorted map would be too slow.
 
 #![expect(clippy::disallowed_types, reason = "the hash is fixed, and so is their order")]
 
@@ -6,12 +6,12 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A map without a seed.
+/// A hash map with a fixed seed.
 pub type HashMap<K, V> = std::collections::HashMap<K, V, BuildHasherDefault<Fixed>>;
-/// A set without a seed.
+/// A hash set with a fixed seed.
 pub type HashSet<K> = std::collections::HashSet<K, BuildHasherDefault<Fixed>>;
 
-/// A hash without a seed.
+/// A hasher with a fixed seed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fixed(u64);
 

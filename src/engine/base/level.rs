@@ -1,25 +1,24 @@
-//! The feature level: which formats a cluster may use.
+//! Feature levels, which gate new formats during rolling upgrades.
 //!
-//! Nodes of different versions serve one cluster while it is upgraded. So what a new version writes differently has to
-//! wait until every member can read it: each node says which level it can do, the meta group commits the one that all can
-//! (`placement::MetaGroup`), and each partition's log says from which entry on it holds
-//! there (`graph::level`). A level never goes down.
+//! Nodes of different versions serve one cluster during an upgrade, so a new format must wait until every member can read it.
+//! Each node advertises its highest level, the meta group commits the highest that all support (`placement::MetaGroup`), and an
+//! entry in each partition's log activates it there (`graph::level`). A level never decreases.
 
 use serde::{Deserialize, Serialize};
 
-/// A feature level that this program can do.
+/// A feature level that this program supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct FeatureLevel(u32);
 
-/// A number of no feature level that this program can do.
+/// A level number that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownLevel(pub u32);
 
 impl FeatureLevel {
-    /// What every cluster begins with, and all that the first released program can do: it says nothing of levels.
+    /// The initial level of every cluster. The first release supports only this one, and advertises no level.
     pub const FIRST: Self = Self(1);
-    /// The highest one that this program can do.
+    /// The highest level that this program supports.
     pub const CURRENT: Self = Self::LINEAGE;
     /// Snapshots and digests describe contents, not rows.
     #[doc(hidden)]
@@ -27,7 +26,7 @@ impl FeatureLevel {
     /// Transactions, and with them labels.
     #[doc(hidden)]
     pub const TRANSACTIONS: Self = Self(3);
-    /// Constraints, users, gossip, and single operations that have labels and say what they did.
+    /// Constraints, users, gossip, and single operations that have labels and report their effects.
     #[doc(hidden)]
     pub const CATALOGUE: Self = Self(4);
     /// Members that vote and hold no data.
@@ -45,7 +44,7 @@ impl FeatureLevel {
     /// Change rows, validation by conflict keys, and timestamps that follow the time.
     #[doc(hidden)]
     pub const CHANGE_ROWS: Self = Self(9);
-    /// Users that are no admins.
+    /// Users that are not admins.
     #[doc(hidden)]
     pub const ROLES: Self = Self(9);
     /// `CREATE` allocates numeric ids, and partitions look them up.
@@ -63,12 +62,12 @@ impl FeatureLevel {
     /// Partitions assign numeric ids, and a transaction leaves one version of an entity that it has created.
     #[doc(hidden)]
     pub const ASSIGNED_IDS: Self = Self::LINEAGE;
-    /// The highest one of release 0.2, whose `backup` does not state what it reads.
+    /// The highest level of release 0.2, whose `backup` does not state what it reads.
     #[doc(hidden)]
     pub const RELEASE_0_2: Self = Self::NEW_NODES;
 
-    /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading
-    /// them, and change rows begin anew.
+    /// The lowest level that can hold a partition's backup. A restore drops the records of staged commits without reading them,
+    /// and change rows start afresh.
     #[doc(hidden)]
     pub fn partition_format(self) -> Self {
         self.min(Self::NEW_NODES)
@@ -80,14 +79,14 @@ impl FeatureLevel {
         self > Self::FIRST && self < Self::CHANGE_ROWS
     }
 
-    /// Its number, from 1.
+    /// The level's number, starting at 1.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0
     }
 
-    /// The highest level that both this program and a node can do that says `number`. One that says nothing, 0, can do
-    /// the first.
+    /// The highest level supported by both this program and a node that advertises `number`. 0 means that the node advertises
+    /// none, and supports only the first.
     #[must_use]
     pub fn common(number: u32) -> Self {
         Self(number).clamp(Self::FIRST, Self::CURRENT)

@@ -1,5 +1,5 @@
-//! What every crate shares: limits, feature levels, hash tables without a seed, and the hooks through which a simulation
-//! plants bugs and shrinks bounds. It must depend on no other crate of the workspace, and do no I/O in a production build.
+//! Shared by every crate: limits, feature levels, deterministic hash tables, and the hooks through which a simulation plants bugs
+//! and shrinks bounds. It must depend on no other crate of the workspace, and do no I/O in a production build.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 
@@ -19,7 +19,7 @@ pub mod mutants;
 
 pub use self::insert_all::InsertAll;
 
-/// Whether a known bug is to be made here, to see that the tests find it (see `docs/internals/testing.md`).
+/// Whether a planted bug is active, for mutation testing (see `docs/internals/testing.md`). In this build it is always `false`.
 #[cfg(not(kotoba_mutants))]
 #[macro_export]
 macro_rules! mutant {

@@ -1,6 +1,6 @@
-//! Planted bugs, which show that the tests and the simulator can fail.
+//! Mutation testing: planted bugs that show that the tests and the simulator can fail.
 //!
-//! Each bug stands where the mistake would be made, as in `mutant!(VoteNotPersisted)`. In a build with `--cfg kotoba_mutants`
+//! Each bug is placed where the mistake would be made, as in `mutant!(VoteNotPersisted)`. In a build with `--cfg kotoba_mutants`
 //! one of them can be [activated](activate), and a run must then fail. In any other build the macro is the literal `false`, and
 //! this module does not exist.
 //!
@@ -33,13 +33,12 @@ fn activate_from_environment() -> u16 {
     ACTIVE.compare_exchange(UNSET, code, Ordering::Relaxed, Ordering::Relaxed).err().unwrap_or(code)
 }
 
-/// Puts one bug into everything this process runs from now on, instead of the one before; `None`
-/// takes it out again.
+/// Activates one bug for the whole process, replacing the previous one. `None` deactivates it.
 pub fn activate(mutant: Option<Mutant>) {
     ACTIVE.store(mutant.map_or(0, |mutant| mutant as u16 + 1), Ordering::Relaxed);
 }
 
-/// Like [`activate`], for the id of a planted or a [mechanical](sites) mutant. Returns whether there is such a one.
+/// Like [`activate`], for the id of a planted or a [mechanical](sites) mutant. Returns whether the id is known.
 #[doc(hidden)]
 pub fn activate_by_id(id: &str) -> bool {
     let planted = Mutant::by_id(id);
@@ -60,20 +59,20 @@ pub fn is_active(mutant: Mutant) -> bool {
     active_code() == mutant as u16 + 1
 }
 
-/// What a bug breaks first.
+/// The property that a bug violates first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Breaks {
-    /// Replicas disagree, or something is done that nobody asked for or done twice.
+    /// Replicas diverge, or an operation takes effect twice or without a request.
     Safety,
-    /// Something that was acknowledged is gone.
+    /// Acknowledged data is lost.
     Durability,
-    /// A read answers less than was acknowledged before it was asked.
+    /// A read misses a write that was acknowledged before the read began.
     Linearizability,
-    /// Something never comes, although a majority is well.
+    /// Progress stops although a majority is healthy.
     Liveness,
 }
 
-/// Where a bug is made.
+/// The layer that contains a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Layer {
     /// In `raft`: shows with any embedder.
@@ -86,7 +85,7 @@ pub enum Layer {
     Graph,
     /// In `placement`: shows in the meta group.
     Placement,
-    /// In `txn`, or in whoever carries out what that decides.
+    /// In `txn`, or in the code that executes its decisions.
     Transactions,
     /// In `host`.
     Host,
@@ -104,7 +103,7 @@ impl fmt::Display for Mutant {
 
 macro_rules! mutants {
     ($($id:ident $name:ident $layer:ident $breaks:ident $title:literal, $needs:literal;)*) => {
-        /// A bug that can be brought back.
+        /// A planted bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u16)]
         pub enum Mutant {
@@ -112,7 +111,7 @@ macro_rules! mutants {
         }
 
         impl Mutant {
-            /// All of them.
+            /// All planted bugs.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
             /// Its short id, such as `B03`.
@@ -133,25 +132,25 @@ macro_rules! mutants {
                 Self::ALL.iter().copied().find(|mutant| mutant.id() == id || mutant.name() == id)
             }
 
-            /// What is done wrong, in a line.
+            /// A one-line description of the mistake.
             #[must_use]
             pub const fn title(self) -> &'static str {
                 match self { $(Self::$name => $title,)* }
             }
 
-            /// What it breaks first.
+            /// The property that it violates first.
             #[must_use]
             pub const fn breaks(self) -> Breaks {
                 match self { $(Self::$name => Breaks::$breaks,)* }
             }
 
-            /// What must happen for it to show.
+            /// The conditions that expose it.
             #[must_use]
             pub const fn needs(self) -> &'static str {
                 match self { $(Self::$name => $needs,)* }
             }
 
-            /// Where it is made.
+            /// The layer that contains it.
             #[must_use]
             pub const fn layer(self) -> Layer {
                 match self { $(Self::$name => Layer::$layer,)* }
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mutant_has_a_place_and_a_name_of_its_own() {
+    fn every_mutant_is_planted_and_has_a_unique_name() {
         let mut sources = String::new();
         for directory in ["src", "sim/src/transactions"] {
             read_sources(

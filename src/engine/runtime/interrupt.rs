@@ -3,7 +3,7 @@
 /// The error of a [`checkpoint`](super::scheduler::checkpoint).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interrupt {
-    /// Nobody waits for the result any more, or the node stops.
+    /// The caller no longer waits for the result, or the node is stopping.
     Cancelled,
     /// The computation needs a thread of its own, and all are taken.
     NoThread,

@@ -1,4 +1,4 @@
-//! Threads, tasks, clocks, randomness and files, real or simulated. It must know nothing of consensus or graphs.
+//! Threads, tasks, clocks, randomness and files, real or simulated. This crate must know nothing of consensus or graphs.
 //!
 //! With `net`, `node/probe` and `node/driver/watcher`, this is what differs between a node in production and the same node under a
 //! deterministic simulator (`--cfg madsim`, with tokio's tasks and timers replaced by the

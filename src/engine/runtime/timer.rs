@@ -1,8 +1,8 @@
-//! Timers that may not be set, and what is left until they go off.
+//! Helpers for deadlines.
 
 use std::time::Duration;
 
-/// Waits for ever where there is no deadline.
+/// Sleeps until the deadline, or forever if there is none.
 pub async fn sleep_until(deadline: Option<tokio::time::Instant>) {
     match deadline {
         Some(at) => tokio::time::sleep_until(at).await,
@@ -10,7 +10,7 @@ pub async fn sleep_until(deadline: Option<tokio::time::Instant>) {
     }
 }
 
-/// What is left until then.
+/// The time remaining until `until`.
 pub fn left(until: tokio::time::Instant) -> Duration {
     until.saturating_duration_since(tokio::time::Instant::now())
 }

@@ -1,7 +1,7 @@
-//! The write-ahead log that all groups of a node share, and the disk under it. It must not interpret a command.
+//! The write-ahead log (WAL) that all Raft groups of a node share, and the disk abstraction under it. Commands are opaque here.
 //!
-//! The log's byte format, recovery and writer are pure and reach the disk through a trait; with the
-//! feature `disk` there is a disk of files and a lock on the data directory, with `node` a thread that writes.
+//! The codec, recovery and writer are sans-IO and reach the disk through a trait. The feature `disk` adds real files and a lock
+//! on the data directory, and `node` adds a writer thread.
 #![cfg_attr(not(feature = "std"), no_std)]
 #![forbid(unsafe_code)]
 

@@ -1,30 +1,30 @@
-//! Changes that take effect together. Keys and small values lie side by side, so a row needs no allocation of its own.
+//! Atomic write batches. Keys and small values share one buffer, so a row needs no allocation of its own.
 
 use std::{fmt, ops::Range};
 
 use bytes::Bytes;
 
-/// A larger value gets memory of its own, which a store can keep without a copy.
+/// A larger value gets its own allocation, which a store can keep without copying.
 pub(super) const INLINE_BYTES_MAX: usize = 512;
-/// What key and value take together in most rows.
+/// The typical size of a key and its value.
 const ROW_BYTES: usize = 160;
 
-/// Changes that take effect together. A later change of the same key replaces an earlier one.
+/// An atomic write batch. A later change of the same key replaces an earlier one.
 #[derive(Clone, Default)]
 pub struct Batch {
     bytes: Vec<u8>,
-    changes: Vec<Held>,
+    changes: Vec<StoredChange>,
 }
 
 #[derive(Clone, Debug)]
-struct Held {
+struct StoredChange {
     key: Range<usize>,
-    value: Option<HeldValue>,
+    value: Option<StoredValue>,
     before: Known,
 }
 
 #[derive(Clone, Debug)]
-enum HeldValue {
+enum StoredValue {
     Inline(Range<usize>),
     Shared(Bytes),
 }
@@ -36,13 +36,13 @@ pub struct Change<'b> {
     pub key: &'b [u8],
     /// `None` removes the row.
     pub value: Option<&'b [u8]>,
-    /// The value, where it has memory of its own.
+    /// The value, if it has its own allocation.
     pub(super) shared: Option<&'b Bytes>,
     pub before: Known,
 }
 
 impl Change<'_> {
-    /// The value, to keep.
+    /// The value as owned bytes.
     pub fn to_value(self) -> Option<Bytes> {
         self.shared.cloned().or_else(|| self.value.map(Bytes::copy_from_slice))
     }
@@ -54,7 +54,7 @@ impl PartialEq for Change<'_> {
     }
 }
 
-/// What whoever changes a row knows of the store.
+/// What the writer knows about a row's presence in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
     /// The store may hold the row.
@@ -70,13 +70,13 @@ impl Batch {
         Self::default()
     }
 
-    /// An empty batch with room for so many changes.
+    /// An empty batch with capacity for `changes` changes.
     #[must_use]
     pub fn with_capacity(changes: usize) -> Self {
         Self { bytes: Vec::with_capacity(changes * ROW_BYTES), changes: Vec::with_capacity(changes) }
     }
 
-    /// Makes room for so many more changes.
+    /// Reserves capacity for `changes` more changes.
     #[doc(hidden)]
     pub fn reserve(&mut self, changes: usize) {
         self.bytes.reserve(changes * ROW_BYTES);
@@ -87,24 +87,23 @@ impl Batch {
     #[expect(clippy::needless_pass_by_value, reason = "the released interface")]
     pub fn put(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
         let at = self.push(&key, Known::Nothing);
-        self.changes[at].value = Some(HeldValue::Shared(value.into()));
+        self.changes[at].value = Some(StoredValue::Shared(value.into()));
     }
 
-    /// Sets a key that the store does not hold. Where it does hold it, what a later removal leaves is
-    /// undefined.
+    /// Sets a key that the store does not hold. If it does hold the key, the result of a later removal is undefined.
     #[expect(clippy::needless_pass_by_value, reason = "the released interface")]
     pub fn insert(&mut self, key: Vec<u8>, value: impl Into<Bytes>) {
         let at = self.push(&key, Known::Absent);
-        self.changes[at].value = Some(HeldValue::Shared(value.into()));
+        self.changes[at].value = Some(StoredValue::Shared(value.into()));
     }
 
-    /// Removes a key, where it exists.
+    /// Removes a key if it exists.
     #[expect(clippy::needless_pass_by_value, reason = "the released interface")]
     pub fn remove(&mut self, key: Vec<u8>) {
         self.push(&key, Known::Nothing);
     }
 
-    /// Changes in it.
+    /// The number of changes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.changes.len()
@@ -116,19 +115,19 @@ impl Batch {
         self.changes.is_empty()
     }
 
-    /// Sets a key to these parts, one behind the other.
+    /// Sets a key to the concatenation of `parts`.
     #[doc(hidden)]
     pub fn write(&mut self, key: &[u8], parts: &[&[u8]], before: Known) {
         let at = self.push(key, before);
         self.rewrite(at, Some(parts));
     }
 
-    /// Adds the removal of a key, and returns its place.
+    /// Adds the removal of a key, and returns its index in the batch.
     #[inline]
     #[doc(hidden)]
     pub fn push(&mut self, key: &[u8], before: Known) -> usize {
         let key = self.append(&[key]);
-        self.changes.push(Held { key, value: None, before });
+        self.changes.push(StoredChange { key, value: None, before });
         self.changes.len() - 1
     }
 
@@ -137,12 +136,12 @@ impl Batch {
     #[doc(hidden)]
     pub fn rewrite(&mut self, at: usize, parts: Option<&[&[u8]]>) {
         self.changes[at].value = parts.map(|parts| match parts.iter().map(|part| part.len()).sum() {
-            0..=INLINE_BYTES_MAX => HeldValue::Inline(self.append(parts)),
-            _ => HeldValue::Shared(parts.concat().into()),
+            0..=INLINE_BYTES_MAX => StoredValue::Inline(self.append(parts)),
+            _ => StoredValue::Shared(parts.concat().into()),
         });
     }
 
-    /// Shows each change, in order, and drops those that are not to be kept.
+    /// Visits the changes in order, and drops those for which `keep` returns false.
     #[doc(hidden)]
     pub fn retain(&mut self, mut keep: impl FnMut(Change<'_>) -> bool) {
         self.changes.retain(|held| keep(held.read(&self.bytes)));
@@ -167,13 +166,13 @@ impl Batch {
     }
 }
 
-impl Held {
+impl StoredChange {
     #[inline]
     fn read<'b>(&'b self, bytes: &'b [u8]) -> Change<'b> {
         let (value, shared) = match &self.value {
             None => (None, None),
-            Some(HeldValue::Inline(place)) => (Some(&bytes[place.clone()]), None),
-            Some(HeldValue::Shared(value)) => (Some(&value[..]), Some(value)),
+            Some(StoredValue::Inline(place)) => (Some(&bytes[place.clone()]), None),
+            Some(StoredValue::Shared(value)) => (Some(&value[..]), Some(value)),
         };
         Change { key: &bytes[self.key.clone()], value, shared, before: self.before }
     }
@@ -207,17 +206,17 @@ impl IntoIterator for Batch {
 #[derive(Debug)]
 pub struct BatchIntoIter {
     bytes: Vec<u8>,
-    changes: std::vec::IntoIter<Held>,
+    changes: std::vec::IntoIter<StoredChange>,
 }
 
 impl Iterator for BatchIntoIter {
     type Item = (Vec<u8>, Option<Bytes>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let Held { key, value, .. } = self.changes.next()?;
+        let StoredChange { key, value, .. } = self.changes.next()?;
         let value = value.map(|value| match value {
-            HeldValue::Inline(place) => Bytes::copy_from_slice(&self.bytes[place]),
-            HeldValue::Shared(value) => value,
+            StoredValue::Inline(place) => Bytes::copy_from_slice(&self.bytes[place]),
+            StoredValue::Shared(value) => value,
         });
         Some((self.bytes[key].to_vec(), value))
     }

@@ -1,16 +1,13 @@
-//! A write buffer before a graph store.
+//! A write-back buffer in front of a graph store.
 //!
-//! A log-structured tree keeps every version of a row until it merges its tables, and pays for each. A
-//! state machine overwrites a few rows with every batch (the applied position, the session) and removes
-//! others soon after it wrote them (outcomes that the client has acknowledged). Here such rows change in
-//! place, in memory; what reaches the store below is one batch of a group's rows as they are by then.
+//! An LSM tree keeps every version of a row until compaction, and pays for each. A state machine overwrites a few rows with every
+//! batch (the applied position, the session) and deletes others soon after writing them (outcomes that the client has
+//! acknowledged). The buffer updates such rows in place, and the underlying store receives only their latest state.
 //!
-//! A group's rows leave together and in one batch, so the store below always holds the group as it was
-//! behind one of its commits. What a crash takes from here is applied again from the log, like what it
-//! takes from the store below.
+//! A group's rows are flushed in one batch, so the underlying store always holds the group as of one of its commits. Rows lost in
+//! a crash are reapplied from the Raft log.
 //!
-//! Reads look here first, then below. Views share the maps; a commit copies a group's map only where a
-//! view still holds it.
+//! Reads check the buffer first. Views share the maps, and a commit copies a group's map only if a view still holds it.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -30,7 +27,7 @@ use super::{
     Visitor,
 };
 
-/// What a row costs in memory besides its key and value, in bytes.
+/// The memory overhead of a row, in bytes.
 const ROW_OVERHEAD_BYTES: usize = 96;
 
 /// A store behind a write buffer. Clones share both.
@@ -40,7 +37,7 @@ pub struct BufferedStore<S> {
     buffer: Arc<RwLock<Buffer>>,
 }
 
-/// A [`BufferedStore`] as it was at one moment.
+/// A snapshot of a [`BufferedStore`].
 #[derive(Clone, Debug)]
 pub struct BufferedView<V> {
     below: V,
@@ -54,7 +51,7 @@ type Groups = Arc<BTreeMap<GroupKey, Arc<GroupRows>>>;
 pub(super) struct Buffer {
     groups: Groups,
     bytes: usize,
-    /// The store below failed: what it holds is unknown, so nothing more may be written to it.
+    /// The underlying store failed. Its contents are unknown, so nothing more may be written to it.
     failed: Option<StoreError>,
 }
 
@@ -67,9 +64,9 @@ struct GroupRows {
 
 #[derive(Clone, Debug)]
 struct Row {
-    /// `None`: it is removed.
+    /// `None` is a tombstone.
     value: Option<Bytes>,
-    /// What is known of the store below.
+    /// Whether the underlying store may hold the row.
     below: Known,
 }
 
@@ -81,14 +78,14 @@ fn group_of(key: &[u8]) -> GroupKey {
 }
 
 impl<S: GraphStore> BufferedStore<S> {
-    /// Puts a buffer before a store.
+    /// Wraps a store in a write buffer.
     #[must_use]
     pub fn new(below: S) -> Self {
         Self { below, buffer: Arc::default() }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Buffer> {
-        // Nothing panics between the changes of a batch: a poisoned buffer is whole.
+        // Nothing panics in the middle of a batch, so a poisoned buffer is consistent.
         self.buffer.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -96,7 +93,7 @@ impl<S: GraphStore> BufferedStore<S> {
         self.buffer.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands the rows of these groups to the store below, as one batch.
+    /// Flushes these groups' rows to the underlying store as one batch.
     pub(super) fn flush(&self, buffer: &mut Buffer, groups: &[GroupKey]) -> Result<(), StoreError> {
         if let Some(error) = &buffer.failed {
             return Err(error.clone());
@@ -114,7 +111,7 @@ impl<S: GraphStore> BufferedStore<S> {
             buffer.failed = Some(error.clone());
             return Err(error);
         }
-        // Only now: until the store below has the rows, reads find them here.
+        // Drop the rows only now: reads must find them here until the underlying store has them.
         let maps = Arc::make_mut(&mut buffer.groups);
         for group in groups {
             buffer.bytes -= maps.remove(group).map_or(0, |rows| rows.bytes);
@@ -124,7 +121,7 @@ impl<S: GraphStore> BufferedStore<S> {
 
     fn flush_all(&self) -> Result<(), StoreError> {
         let groups: Vec<_> = self.read().groups.keys().copied().collect();
-        // One by one: reads are served between them.
+        // Flush one group at a time, so that reads can run in between.
         for group in groups {
             self.flush(&mut self.write(), &[group])?;
         }
@@ -161,7 +158,7 @@ impl GroupRows {
         let cost = |key: &[u8], value: &Option<Bytes>| {
             key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD_BYTES
         };
-        // A row that is absent below and removed here came and went: the store below never hears of it.
+        // Deleting a row that the underlying store never had needs no tombstone.
         match self.rows.entry(key) {
             Entry::Vacant(vacant) => {
                 if value.is_some() || before == Known::Nothing {
@@ -187,7 +184,7 @@ impl<S: GraphStore> ReadView for BufferedStore<S> {
         if let Some(row) = row(&self.read().groups, key) {
             return Ok(row.value.clone());
         }
-        // Rows only move downward, so one that is not here by now is below, or nowhere.
+        // Rows only move from the buffer to the store, so a row missing here is there or does not exist.
         self.below.get(key)
     }
 
@@ -233,7 +230,7 @@ fn changed<'g>(
     })
 }
 
-/// Shows the rows of both, the changed ones in place of those below.
+/// Visits the rows of both sources in order. Buffered rows shadow stored ones.
 fn merge<'g>(
     changed: impl Iterator<Item = (&'g Vec<u8>, &'g Row)>,
     below: &impl ReadView,
@@ -277,7 +274,7 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
     type View = BufferedView<S::View>;
 
     fn view(&self) -> Self::View {
-        // Both halves under one lock: a flush between them would hide rows from the view.
+        // Take both views under one lock: a flush between them would hide rows.
         let buffer = self.read();
         BufferedView { groups: Arc::clone(&buffer.groups), below: self.below.view() }
     }
@@ -303,7 +300,7 @@ impl<S: GraphStore> GraphStore for BufferedStore<S> {
             touched = Some(group);
         }
         if several {
-            // Of several groups: all or none must survive a crash.
+            // A batch that spans several groups must survive a crash atomically.
             let all: Vec<_> = buffer.groups.keys().copied().collect();
             return self.flush(&mut buffer, &all);
         }

@@ -1,10 +1,9 @@
 //! A graph store on disk with a journal of its own: fjall, a log-structured merge tree. Data directories of release 0.1
 //! hold one; nodes use [`TablesStore`](super::TablesStore) now.
 //!
-//! All groups share one keyspace, so one batch is one atomic write. Batches go to fjall's journal without
-//! an fsync of their own: the Raft log already holds what they came from, and after a crash the entries
-//! behind the recovered applied positions are applied again. fjall recovers a prefix of the batches, which
-//! is all that this needs.
+//! All groups share one keyspace, so one batch is one atomic write. Batches go to fjall's journal without an fsync of their own:
+//! the Raft log already holds what they came from, and after a crash the entries after the recovered applied positions are
+//! applied again. fjall recovers a prefix of the batches, which is all that this needs.
 
 use std::{io::ErrorKind, ops::Bound, path::Path, sync::Arc};
 
@@ -21,7 +20,7 @@ const KEYSPACE: &str = "graph";
 /// fjall's own lower bound.
 const JOURNAL_BYTES_MIN: u64 = 64 << 20;
 
-/// The knobs of a [`FjallStore`].
+/// The options of a [`FjallStore`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoreOptions {
     /// Memory for blocks read from disk. Default 32 MiB.
@@ -31,18 +30,18 @@ pub struct StoreOptions {
     pub write_buffer_bytes: u64,
     /// Disk for the journals of rows not yet in a table, at least 64 MiB. Default 64 MiB.
     pub journal_bytes_max: u64,
-    /// Bits of bloom filter per row: 10 makes one read in a hundred look at a table in vain. Default 10.
+    /// Bloom filter bits per row. The default of 10 gives about 1% false positives.
     pub bloom_bits_per_row: f32,
-    /// How tables are merged.
+    /// The compaction settings.
     pub compaction: Compaction,
-    /// Threads that write and merge tables, at least 1. Default 1.
+    /// Flush and compaction threads, at least 1. Default 1.
     pub worker_threads: usize,
 }
 
 /// Leveled compaction: each level holds a multiple of the one above it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// Tables of the first level that start a merge. More: cheaper writes, dearer reads. Default 8.
+    /// Level-0 tables that trigger a compaction. More make writes cheaper and reads slower. Default 8.
     pub level_0_tables: u8,
     /// Bytes of one table. Default 32 MiB.
     pub table_bytes: u64,
@@ -74,7 +73,7 @@ pub struct FjallStore {
     rows: Keyspace,
 }
 
-/// A [`FjallStore`] as it was at one moment. Rows it can see are kept on disk until it is dropped.
+/// A snapshot of a [`FjallStore`]. Rows it can see are kept on disk until it is dropped.
 #[derive(Clone)]
 pub struct FjallView {
     snapshot: Snapshot,
@@ -104,7 +103,7 @@ fn failed(action: &'static str) -> impl Fn(fjall::Error) -> StoreError {
     }
 }
 
-/// Whether the error says that what is on disk is not what was written.
+/// Whether the error indicates corruption on disk.
 fn is_damage(error: &fjall::Error) -> bool {
     let of_io =
         |error: &std::io::Error| matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData);
@@ -121,10 +120,10 @@ fn is_damage(error: &fjall::Error) -> bool {
 }
 
 impl FjallStore {
-    /// Opens the store in a directory; creates both where they do not exist.
+    /// Opens the store in a directory, creating both if necessary.
     ///
     /// # Errors
-    /// Where the directory cannot be used, is open elsewhere, or holds a damaged store.
+    /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
     pub fn open(directory: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         let database = Database::builder(directory)
             .cache_size(options.cache_bytes)
@@ -137,10 +136,10 @@ impl FjallStore {
         Ok(Self { database, rows })
     }
 
-    /// Opens a store that is there, to take its rows elsewhere.
+    /// Opens an existing store, to migrate its rows.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] where it is damaged, another one where it cannot be used.
+    /// [`StoreError::Damaged`] if the store is corrupt, or another error if it cannot be used.
     #[doc(hidden)]
     pub fn open_sound(directory: &Path) -> Result<Self, StoreError> {
         let options = StoreOptions::default();
@@ -177,7 +176,7 @@ impl FjallStore {
     /// Bytes on disk, journals included.
     ///
     /// # Errors
-    /// Where the directory cannot be read.
+    /// If the directory cannot be read.
     pub fn disk_bytes(&self) -> Result<u64, StoreError> {
         self.database.disk_space().map_err(failed("measure its files"))
     }

@@ -1,4 +1,4 @@
-//! The graph store in memory: the twin that the one on disk is checked against, and the simulator's.
+//! An in-memory graph store: the reference for testing the disk stores, and the simulator's store.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ pub struct MemoryStore {
     rows: Arc<RwLock<Arc<Rows>>>,
 }
 
-/// A [`MemoryStore`] as it was at one moment. The first commit after it was taken copies the map.
+/// A snapshot of a [`MemoryStore`]. The first commit after it was taken copies the map.
 #[derive(Clone, Debug)]
 pub struct MemoryView {
     rows: Arc<Rows>,
@@ -32,7 +32,7 @@ impl MemoryStore {
     }
 
     fn rows(&self) -> Arc<Rows> {
-        // A commit replaces rows one by one without panicking between them: a poisoned map is whole.
+        // Nothing panics in the middle of a commit, so a poisoned map is consistent.
         Arc::clone(&self.rows.read().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -1,10 +1,9 @@
 //! The graph store: one ordered map of bytes per node.
 //!
-//! Every key begins with the group it belongs to, as four big-endian bytes, so that one store serves all
-//! groups of a node and a group's state is one contiguous range. The state machine needs three things of
-//! a store: reads, batches that take effect wholly or not at all, and views that later batches do not
-//! change. Durability comes from the log: a commit may be lost in a crash as long as *all* commits of the
-//! same group after it are lost too; [`GraphStore::persist`] says when the log may be shortened.
+//! Every key begins with the group it belongs to, as four big-endian bytes, so that one store serves all groups of a node and a
+//! group's state is one contiguous range. The state machine needs three things of a store: reads, atomic batches, and snapshot
+//! views. Durability comes from the log: a commit may be lost in a crash as long as *all* commits of the same group after it are
+//! lost too; [`GraphStore::persist`] says when the log may be compacted.
 
 mod batch;
 mod buffered;
@@ -41,25 +40,25 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kotoba_consensus::raft::GroupId;
 
-/// Why the store could not answer. A failed read changed nothing; after a failed commit the state on
-/// disk is unknown, and the store must be reopened before it is used again.
+/// A store error. A failed read changed nothing; after a failed commit the state on disk is unknown, and the store must be
+/// reopened before it is used again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The disk or the engine below failed.
     #[error("the graph store failed to {action}: {cause}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// What the engine said.
+        /// The storage engine's message.
         cause: String,
     },
-    /// The disk is full. Unless [`GraphStore::is_full`] says that the rows wait for room, the store must be reopened.
+    /// The disk is full. Unless [`GraphStore::is_full`] reports that the rows are waiting for space, the store must be reopened.
     #[error("the graph store failed to {action}: the disk is full; start the node again when there is room")]
     Full {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
     },
-    /// A row is not what was written there.
+    /// A row is corrupt.
     #[error("the graph store holds a damaged row: {0}")]
     Damaged(&'static str),
     /// The group has no state here, or its import did not finish: it needs a snapshot.
@@ -94,12 +93,12 @@ pub enum Order {
     Descending,
 }
 
-/// The keys from `start`, which is included, to `end`, which is not.
+/// The half-open key range `start..end`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// The first key, where it exists.
+    /// The inclusive lower bound.
     pub start: Vec<u8>,
-    /// The first key behind the range; `None`: no bound.
+    /// The exclusive upper bound. `None` means unbounded.
     pub end: Option<Vec<u8>>,
 }
 
@@ -117,7 +116,7 @@ impl KeyRange {
         Self { start: prefix.to_vec(), end: None }
     }
 
-    /// The part of this range behind `key`.
+    /// The part of this range after `key`.
     #[must_use]
     pub fn after(mut self, key: &[u8]) -> Self {
         if key >= self.start.as_slice() {
@@ -134,22 +133,22 @@ impl KeyRange {
     }
 }
 
-/// Receives one row of a scan and says whether to go on.
+/// Receives one row of a scan and decides whether to continue.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// Reading, from a store or from a view of it. The store itself is for the one thread that commits a
-/// group's batches; everybody else takes a view, which never shows half a batch.
+/// Read access to a store or a view. Only the thread that commits a group's batches reads the store directly. All others take a
+/// view, which never shows a partial batch.
 pub trait ReadView {
     /// The value of a key.
     ///
     /// # Errors
-    /// Where the engine below fails.
+    /// If the storage engine fails.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Shows the rows of a range one by one, in order, until the visitor breaks.
+    /// Visits the rows of a range in order, until the visitor breaks.
     ///
     /// # Errors
-    /// Where the engine below fails; rows shown until then were right.
+    /// If the storage engine fails. The rows visited until then were correct.
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError>;
 }
 
@@ -169,29 +168,28 @@ impl ReadView for &dyn ReadView {
 
 /// An ordered map of bytes with atomic batches and consistent views. Clones share the same map.
 pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
-    /// The map as it was at one moment.
+    /// An immutable snapshot of the map.
     type View: ReadView + Clone + Send + Sync + 'static;
 
-    /// The map as it is now; later commits do not change it. A view costs memory or disk until dropped.
+    /// Takes a snapshot, which later commits do not change. A view costs memory or disk until dropped.
     fn view(&self) -> Self::View;
 
-    /// Like [`GraphStore::view`], for whoever reads one group: rows of others may be missing or old. Costs
-    /// no more than that group's share, also where many are kept.
+    /// Like [`GraphStore::view`], for reading one group: other groups' rows may be missing or stale. It costs only that group's
+    /// share, even if many views are kept.
     fn group_view(&self, _group: GroupId) -> Self::View {
         self.view()
     }
 
-    /// Makes all changes of a batch, or none. Visible to reads when this returns; durable only after the
-    /// next [`GraphStore::persist`].
+    /// Applies a batch atomically. It is visible to reads on return, and durable only after the next [`GraphStore::persist`].
     ///
     /// # Errors
-    /// Where the engine fails: see [`StoreError`].
+    /// If the engine fails: see [`StoreError`].
     fn commit(&self, batch: Batch) -> Result<(), StoreError>;
 
     /// Returns once everything committed before the call is on disk.
     ///
     /// # Errors
-    /// Where the disk fails. It must not be retried: what is on disk is unknown from then on.
+    /// If the disk fails. It must not be retried: what is on disk is unknown from then on.
     fn persist(&self) -> Result<(), StoreError>;
 
     /// Like [`GraphStore::persist`], but returns false if the rows wait in memory for room on the disk. It may then be retried.
@@ -203,17 +201,17 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         self.persist().map(|()| true)
     }
 
-    /// Removes everything that is kept of a group, whose next row begins it anew. A crash leaves all of it, nothing,
-    /// or, unless the store says otherwise, a part that lacks its smallest keys.
+    /// Deletes all rows of a group, which its next row recreates. A crash leaves all of them, none, or, unless the store
+    /// documents otherwise, a part without the smallest keys.
     ///
     /// # Errors
-    /// Where the store fails; some rows may be gone.
+    /// If the store fails; some rows may be gone.
     fn end_group(&self, group: GroupId) -> Result<(), StoreError> {
         clear_prefix(self, &group.0.to_be_bytes())
     }
 
-    /// Goes on making batches durable without keeping the caller waiting, where the store can do that. With `all` it
-    /// is to write everything soon; without, only what is worth a table.
+    /// Makes batches durable in the background, if the store can. With `all` it flushes everything soon, and otherwise only what
+    /// is worth a table.
     ///
     /// # Errors
     /// Like [`GraphStore::persist`].
@@ -221,14 +219,14 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         self.persist().map(|()| Persisting::default())
     }
 
-    /// Whether the disk has no room for what was committed. It waits in memory, and is written when there is room;
-    /// nothing more should be committed before.
+    /// Whether the disk is too full for the committed rows. They stay in memory until there is space, and nothing more should be
+    /// committed before then.
     fn is_full(&self) -> bool {
         false
     }
 
-    /// Goes on removing the bytes of deleted rows from the store's files. Returns whether all are gone that were deleted before
-    /// the first call with this `request`. By default the store has no files.
+    /// Advances the erasure of deleted rows from the store's files. Returns whether all rows deleted before the first call with
+    /// this `request` are gone. By default the store has no files.
     ///
     /// # Errors
     /// Like [`GraphStore::persist`].
@@ -237,34 +235,34 @@ pub trait GraphStore: ReadView + Clone + Send + Sync + 'static {
         Ok(true)
     }
 
-    /// What the store has done so far.
+    /// The store's metrics.
     fn figures(&self) -> StoreFigures {
         StoreFigures::default()
     }
 }
 
-/// What a store has done, for metrics. All are 0 where it does not count.
+/// A store's metrics. Those that it does not track are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreFigures {
     /// Bytes of rows in memory that are not on disk yet.
     pub buffered_bytes: u64,
-    /// Batches that waited for room in memory.
+    /// Batches that stalled on a full write buffer.
     pub waits: u64,
-    /// Times that rows left memory for a table.
+    /// Memtable flushes.
     pub flushes: u64,
-    /// Times that tables were merged.
+    /// Compactions.
     pub merges: u64,
     /// Bytes on disk.
     pub disk_bytes: u64,
 }
 
-/// How far a store is with making batches durable.
+/// A store's progress in making batches durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Persisting {
-    /// Counts what was committed, the call included.
+    /// The count of commits, as of this call.
     pub committed: u64,
-    /// What was committed up to this count is on disk.
+    /// The commits up to this count are on disk.
     pub durable: u64,
 }
 
@@ -274,7 +272,7 @@ const CLEAR_KEYS: usize = 1024;
 /// Removes all keys that begin with `prefix`, in steps of bounded size: not atomic.
 ///
 /// # Errors
-/// Where the store fails; some keys may be gone.
+/// If the store fails; some keys may be gone.
 pub fn clear_prefix<S: GraphStore>(store: &S, prefix: &[u8]) -> Result<(), StoreError> {
     let mut range = KeyRange::prefix(prefix);
     loop {

@@ -32,10 +32,10 @@ pub struct RedbStore {
     current: Arc<Mutex<Arc<OnceLock<RedbView>>>>,
 }
 
-/// A [`RedbStore`] as it was at one moment. Pages it can see are kept until it is dropped.
+/// A snapshot of a [`RedbStore`]. Pages it can see are kept until it is dropped.
 #[derive(Clone)]
 pub struct RedbView {
-    /// Where the store had failed by then, so does every read.
+    /// If the store had already failed, every read returns that error.
     rows: Result<Arc<Rows>, StoreError>,
 }
 
@@ -52,10 +52,10 @@ fn failed<E: std::fmt::Display>(action: &'static str) -> impl Fn(E) -> StoreErro
 }
 
 impl RedbStore {
-    /// Opens the store in a directory; creates both where they do not exist.
+    /// Opens the store in a directory, creating both if necessary.
     ///
     /// # Errors
-    /// Where the directory cannot be used, is open elsewhere, or holds a damaged store.
+    /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
     pub fn open(directory: &Path, cache_bytes: usize) -> Result<Self, StoreError> {
         let backend = OneFile::open(directory).map_err(failed("open"))?;
         let (file, mut builder) = (Arc::clone(&backend.0), Database::builder());
@@ -73,7 +73,7 @@ impl RedbStore {
         RedbView { rows: rows.map(Arc::new) }
     }
 
-    /// Commits that never end with an error leave the store as it was or as it should be.
+    /// Applies a batch in one atomic transaction.
     fn write(&self, durability: Durability, batch: Batch) -> Result<(), StoreError> {
         let mut transaction =
             self.database.begin_write().map_err(|error: TransactionError| failed("write")(error))?;

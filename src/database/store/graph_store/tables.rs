@@ -1,4 +1,4 @@
-//! The graph store on disk: sorted tables without a journal of their own. The Raft log is the journal.
+//! The default graph store: an LSM tree without a journal of its own. The Raft log is the journal.
 
 use std::{path::Path, sync::atomic::Ordering::Relaxed};
 
@@ -9,7 +9,7 @@ use super::{
     Batch, Change, GraphStore, KeyRange, Known, Order, Persisting, ReadView, StoreError, StoreFigures,
     Visitor, batch::INLINE_BYTES_MAX, key_length,
 };
-use crate::tables::{self, Row, Stretch, Tables, TablesOptions, Value};
+use crate::tables::{self, Row, ScanRange, Tables, TablesOptions, Value};
 
 /// A graph store in a directory of its own. Clones share it.
 ///
@@ -17,7 +17,7 @@ use crate::tables::{self, Row, Stretch, Tables, TablesOptions, Value};
 #[derive(Clone, Debug)]
 pub struct TablesStore(Tables);
 
-/// A [`TablesStore`] as it was at one moment. Tables that it can see are kept on disk until it is dropped.
+/// A snapshot of a [`TablesStore`]. Tables that it can see are kept on disk until it is dropped.
 #[derive(Clone, Debug)]
 pub struct TablesView(tables::TablesView);
 
@@ -36,10 +36,10 @@ impl From<tables::Error> for StoreError {
 }
 
 impl TablesStore {
-    /// Opens the store in a directory; creates both where they do not exist.
+    /// Opens the store in a directory, creating both if necessary.
     ///
     /// # Errors
-    /// Where the directory cannot be used, is open elsewhere, or holds a damaged store.
+    /// If the directory cannot be used, is open elsewhere, or holds a damaged store.
     pub fn open(directory: &Path, options: &TablesOptions) -> Result<Self, StoreError> {
         Ok(Self(Tables::open(directory, options)?))
     }
@@ -47,17 +47,16 @@ impl TablesStore {
     /// Whether there is a store in a directory.
     ///
     /// # Errors
-    /// Where that cannot be told.
+    /// If that cannot be determined.
     #[doc(hidden)]
     pub fn exists(directory: &Path) -> Result<bool, StoreError> {
         Ok(tables::exists(directory)?)
     }
 
-    /// Fills the directory of a store that does not exist yet with the rows of another one, which come in order of their
-    /// keys. A crash leaves all of them or no store.
+    /// Creates a store from another one's rows, given in key order. A crash leaves all of them or no store.
     ///
     /// # Errors
-    /// Where the disk fails or has no room, or the rows end with an error.
+    /// If the disk fails or is full, or the rows end with an error.
     #[doc(hidden)]
     pub fn import<V: AsRef<[u8]>>(
         directory: &Path,
@@ -96,8 +95,8 @@ impl TablesStore {
     }
 }
 
-fn stretch(range: &KeyRange, order: Order) -> Stretch<'_> {
-    Stretch { start: &range.start, end: range.end.as_deref(), descending: order == Order::Descending }
+fn scan_range(range: &KeyRange, order: Order) -> ScanRange<'_> {
+    ScanRange { start: &range.start, end: range.end.as_deref(), descending: order == Order::Descending }
 }
 
 impl ReadView for TablesView {
@@ -110,7 +109,7 @@ impl ReadView for TablesView {
 
     fn scan(&self, range: &KeyRange, order: Order, visit: Visitor<'_>) -> Result<(), StoreError> {
         let Some(range) = key_length::clamp(range) else { return Ok(()) };
-        Ok(self.0.scan(&stretch(&range, order), visit)?)
+        Ok(self.0.scan(&scan_range(&range, order), visit)?)
     }
 }
 

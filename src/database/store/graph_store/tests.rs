@@ -240,15 +240,15 @@ proptest! {
 /// A group, its changes of rows, and what happens next.
 type BufferedBatch = (u8, Vec<(u8, Option<u8>)>, u8);
 
-/// Rows of four groups, so that groups leave the buffer apart from each other.
+/// Rows of four groups, so that groups are flushed independently.
 fn any_buffered_batches() -> impl Strategy<Value = Vec<BufferedBatch>> {
     let change = (0_u8..6, proptest::option::of(any::<u8>()));
     proptest::collection::vec((0_u8..4, proptest::collection::vec(change, 0..6), 0_u8..8), 1..40)
 }
 
 proptest! {
-    /// Whatever was said to be absent, came, went and was flushed on the way: reads and views show an
-    /// ordered map, scans in both orders, and what is below after a flush is that map.
+    /// After any mix of inserts, deletes and flushes, reads, views and scans in both orders match an ordered map. So does the
+    /// underlying store after a flush.
     #[test]
     fn buffered_store_behaves_like_a_map(batches in any_buffered_batches()) {
         let below = MemoryStore::new();
@@ -306,7 +306,7 @@ proptest! {
 }
 
 #[test]
-fn a_row_that_came_and_went_never_reaches_the_store_below() {
+fn a_row_deleted_before_the_flush_never_reaches_the_store() {
     let below = Counting::default();
     let store = BufferedStore::new(below.clone());
     for id in 0..100_u8 {
@@ -324,7 +324,7 @@ fn a_row_that_came_and_went_never_reaches_the_store_below() {
 }
 
 #[test]
-fn a_full_buffer_hands_over_one_group_and_a_batch_of_several_goes_as_a_whole() {
+fn a_full_buffer_flushes_one_group_and_a_multi_group_batch_stays_atomic() {
     let below = Counting::default();
     let store = BufferedStore::new(below.clone());
     put(&store, b"grpA1", b"stays");
@@ -340,7 +340,7 @@ fn a_full_buffer_hands_over_one_group_and_a_batch_of_several_goes_as_a_whole() {
 }
 
 #[test]
-fn a_buffer_whose_store_failed_takes_nothing_more() {
+fn a_buffer_whose_store_failed_refuses_commits() {
     let below = Counting::default();
     let store = BufferedStore::new(below.clone());
     put(&store, b"grpA1", b"v");

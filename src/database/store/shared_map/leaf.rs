@@ -1,4 +1,4 @@
-//! A few sorted rows in one piece of memory.
+//! A leaf of the map: a slotted page of sorted rows.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::row::{Row, head};
 
-/// Rows of one leaf: few enough that copying it costs less than what made the copy necessary.
+/// Rows per leaf: few enough that a copy on write costs less than the change that caused it.
 pub(super) const ROWS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Default)]
@@ -20,20 +20,20 @@ pub(super) struct Leaf {
     len: usize,
     /// In order of their keys.
     slots: [Slot; ROWS_MAX],
-    /// In the order in which they came, with those of rows that have gone.
+    /// Records in insertion order, including those of deleted rows.
     records: Vec<u8>,
-    /// Bytes of the others.
+    /// Bytes of the live records.
     used: usize,
     large: Vec<Bytes>,
 }
 
 impl Leaf {
-    /// Has room for as much again.
+    /// A leaf with capacity for twice the rows' size.
     pub(super) fn of<'r>(rows: impl Iterator<Item = Row<'r>> + Clone) -> Self {
         Self::with_room(rows, 4)
     }
 
-    /// Has so many halves of the room that the rows take.
+    /// A leaf with capacity for `halves / 2` times the rows' size.
     pub(super) fn with_room<'r>(rows: impl Iterator<Item = Row<'r>> + Clone, halves: usize) -> Self {
         let bytes: usize = rows.clone().map(|row| row.record_bytes()).sum();
         let records = Vec::with_capacity(bytes * halves / 2);
@@ -47,7 +47,7 @@ impl Leaf {
         self.len
     }
 
-    /// Whether it is to be split before it takes a row. To grow would copy just as much.
+    /// Whether the leaf must split before it takes the row. Growing it would copy just as much.
     pub(super) fn is_full_for(&self, row: &Row<'_>) -> bool {
         self.len == ROWS_MAX || (self.len >= ROWS_MAX * 3 / 4 && !self.has_room_for(row))
     }
@@ -56,13 +56,13 @@ impl Leaf {
         self.records.len() + row.record_bytes() <= self.records.capacity()
     }
 
-    /// Where a key is, or where it would have to stand.
+    /// The key's index, or its insertion point.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let (slots, head) = (&self.slots[..self.len], u32::from_be_bytes(head(key)));
-        // Unlike a binary search this asks for all cache lines at once.
+        // Unlike a binary search this fetches all cache lines at once.
         let first = slots.iter().filter(|slot| slot.head < head).count();
-        let alike = slots[first..].iter().take_while(|slot| slot.head == head).count();
-        let found = slots[first..][..alike].binary_search_by(|&slot| self.read(slot).0.key.cmp(key));
+        let same_head = slots[first..].iter().take_while(|slot| slot.head == head).count();
+        let found = slots[first..][..same_head].binary_search_by(|&slot| self.read(slot).0.key.cmp(key));
         found.map(|at| first + at).map_err(|at| first + at)
     }
 
@@ -82,9 +82,9 @@ impl Leaf {
     pub(super) fn insert(&mut self, at: usize, row: Row<'_>) {
         let has_garbage = self.used < self.records.len();
         if has_garbage && !self.has_room_for(&row) || self.large.len() == 2 * ROWS_MAX {
-            self.tidy();
+            self.compact();
         }
-        let record = u32::try_from(self.records.len()).expect("keys are far smaller");
+        let record = u32::try_from(self.records.len()).expect("a leaf is smaller than 4 GiB");
         self.slots.copy_within(at..self.len, at + 1);
         self.slots[at] = Slot { head: u32::from_be_bytes(head(row.key)), record };
         row.write(&mut self.large, |piece| self.records.extend_from_slice(piece));
@@ -92,7 +92,7 @@ impl Leaf {
         self.used += row.record_bytes();
     }
 
-    /// Puts a row in the place of the one that has its key.
+    /// Replaces the row that has the same key.
     pub(super) fn replace(&mut self, at: usize, row: Row<'_>) {
         let (before, large) = self.read(self.slots[at]);
         if large.is_none() && before.record_bytes() == row.record_bytes() && self.large.len() < 2 * ROWS_MAX {
@@ -112,11 +112,11 @@ impl Leaf {
         self.len -= 1;
         self.used -= bytes;
         if self.used < self.records.capacity() / 6 {
-            self.tidy();
+            self.compact();
         }
     }
 
-    fn tidy(&mut self) {
+    fn compact(&mut self) {
         *self = Self::of(self.rows(0..self.len));
     }
 }

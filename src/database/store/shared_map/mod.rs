@@ -1,7 +1,6 @@
-//! An ordered map of rows whose clone costs a pointer.
+//! A copy-on-write ordered map of rows with O(1) clones.
 //!
-//! Rows lie in small leaves. A clone shares all of them; whoever changes the map afterwards copies the leaf that
-//! changes and the list of leaves.
+//! Rows are stored in small leaves, which clones share. A later write copies the affected leaf and the list of leaves.
 
 mod leaf;
 pub mod row;
@@ -10,7 +9,7 @@ use std::{cmp::Ordering, fmt, iter::once, sync::Arc};
 
 use self::{
     leaf::{Leaf, ROWS_MAX},
-    row::{Row, head, more_cost},
+    row::{Row, head, cost_delta},
 };
 
 /// The first bytes of a leaf's first key, as numbers.
@@ -21,7 +20,7 @@ fn head_of(key: &[u8]) -> Head {
     std::array::from_fn(|nth| u64::from_be_bytes(bytes.as_chunks().0[nth]))
 }
 
-fn listed(leaf: Leaf) -> (Head, Arc<Leaf>) {
+fn with_head(leaf: Leaf) -> (Head, Arc<Leaf>) {
     (head_of(leaf.row(0).key), Arc::new(leaf))
 }
 
@@ -35,7 +34,7 @@ impl fmt::Debug for SharedMap {
     }
 }
 
-/// Where a row stands.
+/// The position of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
     leaf: usize,
@@ -43,19 +42,19 @@ struct Place {
 }
 
 impl SharedMap {
-    /// Of rows that are in order. Leaves are as full as [`Row::cost`] takes them to be.
+    /// Builds a map from sorted rows. Leaves are as full as [`Row::cost`] assumes.
     pub(crate) fn of(rows: &[Row<'_>]) -> Self {
-        let leaf = |rows: &[Row<'_>]| listed(Leaf::with_room(rows.iter().copied(), 3));
+        let leaf = |rows: &[Row<'_>]| with_head(Leaf::with_room(rows.iter().copied(), 3));
         Self(Arc::new(rows.chunks(ROWS_MAX * 2 / 3).map(leaf).collect()))
     }
 
-    /// Adds rows that are in order and behind all others, in full leaves.
+    /// Appends sorted rows that follow all existing ones, in full leaves.
     pub fn append(&mut self, rows: &[Row<'_>]) {
-        let leaf = |rows: &[Row<'_>]| listed(Leaf::with_room(rows.iter().copied(), 2));
+        let leaf = |rows: &[Row<'_>]| with_head(Leaf::with_room(rows.iter().copied(), 2));
         Arc::make_mut(&mut self.0).extend(rows.chunks(ROWS_MAX).map(leaf));
     }
 
-    /// Where a key is, or where it would have to stand.
+    /// The key's position, or its insertion point.
     fn find(&self, key: &[u8]) -> Result<Place, Place> {
         let head = head_of(key);
         let begins_before = |(first, leaf): &(Head, Arc<Leaf>)| match first.cmp(&head) {
@@ -67,7 +66,7 @@ impl SharedMap {
         self.0.get(leaf).map_or(Err(0), |(_, rows)| rows.find(key)).map(place).map_err(place)
     }
 
-    /// The same without a search, for keys that come and go in ascending order, as those of change rows and locks do.
+    /// A fast path of `find` for keys that are inserted and deleted in ascending order, like those of change rows and locks.
     fn find_at_ends(&self, key: &[u8]) -> Option<Result<Place, Place>> {
         let ((_, first), (_, last)) = self.0.first().zip(self.0.last())?;
         if last.row(last.len() - 1).key < key {
@@ -85,7 +84,7 @@ impl SharedMap {
         self.find(key).ok().map(|place| self.row(place))
     }
 
-    /// The rows from `start`, which is included, to `end`, which is not; `None`: to the last.
+    /// The rows in `start..end`. An `end` of `None` means unbounded.
     pub fn range<'m>(
         &'m self,
         start: &[u8],
@@ -98,46 +97,46 @@ impl SharedMap {
         (from.leaf..last.min(self.0.len())).flat_map(move |leaf| {
             let rows = &self.0[leaf].1;
             let first = if leaf == from.leaf { from.row } else { 0 };
-            let behind = if leaf == to.leaf { to.row } else { rows.len() };
-            rows.rows(first..behind)
+            let past_end = if leaf == to.leaf { to.row } else { rows.len() };
+            rows.rows(first..past_end)
         })
     }
 
-    /// Puts a row behind what has become of it so far. Returns what the rows cost more.
+    /// Applies a change on top of any earlier one of the same key. Returns the change in memory cost.
     pub fn change(&mut self, row: Row<'_>) -> isize {
         let found = self.find_at_ends(row.key).unwrap_or_else(|| self.find(row.key));
         let before = found.ok().map(|place| self.row(place));
         let row = row.after(before);
-        let more = more_cost(before, row);
+        let delta = cost_delta(before, row);
         match (found, row) {
             (Ok(place), Some(row)) => self.replace(place, row),
             (Err(place), Some(row)) => self.insert(place, row),
             (Ok(place), None) => self.remove(place),
             (Err(_), None) => {}
         }
-        more
+        delta
     }
 
-    /// Puts a row where [`SharedMap::find`] found its key.
+    /// Replaces the row at a position that [`SharedMap::find`] found.
     fn replace(&mut self, at: Place, row: Row<'_>) {
         Arc::make_mut(&mut Arc::make_mut(&mut self.0)[at.leaf].1).replace(at.row, row);
     }
 
-    /// Adds a row where [`SharedMap::find`] said that it is missing.
+    /// Inserts a row at the insertion point that [`SharedMap::find`] returned.
     fn insert(&mut self, at: Place, row: Row<'_>) {
         let leaves = Arc::make_mut(&mut self.0);
         let is_last = at.leaf + 1 == leaves.len();
         let Some((first, leaf)) = leaves.get_mut(at.leaf) else {
-            return leaves.push(listed(Leaf::of(once(row))));
+            return leaves.push(with_head(Leaf::of(once(row))));
         };
         if leaf.is_full_for(&row) {
             if is_last && at.row == leaf.len() {
-                return leaves.push(listed(Leaf::with_room(once(row), 2 * ROWS_MAX)));
+                return leaves.push(with_head(Leaf::with_room(once(row), 2 * ROWS_MAX)));
             }
             let (rows, half) =
                 (leaf.rows(0..at.row).chain(once(row)).chain(leaf.rows(at.row..leaf.len())), leaf.len() / 2);
             let halves = [Leaf::of(rows.clone().take(half)), Leaf::of(rows.skip(half))];
-            leaves.splice(at.leaf..=at.leaf, halves.map(listed));
+            leaves.splice(at.leaf..=at.leaf, halves.map(with_head));
             return;
         }
         if at.row == 0 {
@@ -170,7 +169,7 @@ mod tests {
 
     use super::{row::Value, *};
 
-    /// Short keys, and long ones that begin alike.
+    /// Short keys, and long ones with a common prefix.
     fn key_of(id: u16) -> Vec<u8> {
         if id.is_multiple_of(2) {
             id.to_be_bytes().to_vec()
@@ -190,7 +189,7 @@ mod tests {
     }
 
     proptest! {
-        /// Changes, ranges in both directions and clones that stay as they were, beside an ordered map.
+        /// Checks changes, ranges in both directions and the immutability of clones against an ordered map.
         #[test]
         fn it_is_an_ordered_map(
             keys in 1_u16..400,

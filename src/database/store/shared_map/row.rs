@@ -1,16 +1,16 @@
-//! A changed row, and the record that it is in memory.
+//! A memtable row and its in-memory encoding.
 //!
-//! A search, a copy and a flush wait for memory more than they compute. So keys and small values lie side by side, and a row
-//! needs no allocation of its own.
+//! Searches, copies and flushes are bound by memory latency. So keys and small values are stored inline, and a row needs no
+//! allocation of its own.
 
 use bytes::Bytes;
 
 /// Larger values are shared, not copied.
 pub(crate) const SMALL_VALUE_BYTES: usize = 512;
 
-/// A record begins with its flags, the length of its key, and that of its value or the value's place among the large ones.
+/// A record begins with its flags, the length of its key, and that of its value or the value's index among the large ones.
 const HEADER_BYTES: usize = 7;
-/// What leads to a record.
+/// The size of the slot that points to a record.
 const SLOT_BYTES: usize = 8;
 const FRESH: u8 = 1;
 const REMOVED: u8 = 2;
@@ -20,9 +20,9 @@ const LARGE: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row<'l> {
     pub key: &'l [u8],
-    /// `None`: it is removed.
+    /// `None` is a tombstone.
     pub value: Option<Value<'l>>,
-    /// Whether nothing that is older holds it.
+    /// Whether no older memtable or table holds the key.
     pub fresh: bool,
 }
 
@@ -53,7 +53,7 @@ impl<'l> Value<'l> {
 }
 
 impl<'l> Row<'l> {
-    /// What it takes of memory, in a leaf that is two thirds full as the average one is.
+    /// The row's memory cost in a leaf of average fill, which is two thirds.
     pub fn cost(&self) -> usize {
         let large = match self.value {
             Some(Value::Large(value)) => 2 * size_of::<Bytes>() + value.len(),
@@ -67,7 +67,7 @@ impl<'l> Row<'l> {
         HEADER_BYTES + self.key.len() + small
     }
 
-    /// Hands out its record, piece by piece. A large value joins the others.
+    /// Passes the encoded record to `put` in pieces. A large value is pushed onto `large`.
     #[inline]
     pub(crate) fn write(&self, large: &mut Vec<Bytes>, mut put: impl FnMut(&[u8])) {
         let (kind, number, small): (_, _, &[u8]) = match self.value {
@@ -78,14 +78,14 @@ impl<'l> Row<'l> {
                 (LARGE, large.len() - 1, &[])
             }
         };
-        let [a, b, c, d] = u32::try_from(self.key.len()).expect("keys are far smaller").to_le_bytes();
+        let [a, b, c, d] = u32::try_from(self.key.len()).expect("a key is shorter than 4 GiB").to_le_bytes();
         let [low, high] = u16::try_from(number).expect("both are bounded").to_le_bytes();
         put(&[if self.fresh { kind | FRESH } else { kind }, a, b, c, d, low, high]);
         put(self.key);
         put(small);
     }
 
-    /// Writes its record over one of the same length, which `records` begin with.
+    /// Overwrites the record at the start of `records`, which must have the same length.
     pub(crate) fn overwrite(&self, large: &mut Vec<Bytes>, records: &mut [u8]) {
         let mut at = 0;
         self.write(large, |piece| {
@@ -94,7 +94,7 @@ impl<'l> Row<'l> {
         });
     }
 
-    /// The row that `records` begin with, and where its value is if that is a large one.
+    /// Decodes the row at the start of `records`, with its value's index in `large` if it has one.
     #[inline]
     pub(crate) fn read(records: &'l [u8], large: &'l [Bytes]) -> (Self, Option<usize>) {
         let record = records.split_first_chunk::<HEADER_BYTES>();
@@ -109,14 +109,14 @@ impl<'l> Row<'l> {
         (Self { key, value, fresh: flags & FRESH != 0 }, place)
     }
 
-    /// What stays of it where it follows another change of the same row. What is absent below and removed here needs no trace.
+    /// Merges this change with an earlier one of the same key. Deleting a fresh row needs no tombstone, and gives `None`.
     pub(crate) fn after(self, before: Option<Row<'_>>) -> Option<Self> {
         let fresh = before.map_or(self.fresh, |before| before.fresh);
         (self.value.is_some() || !fresh).then_some(Self { fresh, ..self })
     }
 }
 
-/// The first bytes of a key, which sort like it: where they differ nobody has to look at the rest.
+/// A zero-padded key prefix. If two prefixes differ, they order the keys without reading the rest.
 pub(crate) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
     key.first_chunk().copied().unwrap_or_else(|| {
         let mut head = [0; N];
@@ -125,8 +125,8 @@ pub(crate) fn head<const N: usize>(key: &[u8]) -> [u8; N] {
     })
 }
 
-/// What a row costs more than it did.
-pub(crate) fn more_cost(before: Option<Row<'_>>, now: Option<Row<'_>>) -> isize {
+/// The change in a row's memory cost.
+pub(crate) fn cost_delta(before: Option<Row<'_>>, now: Option<Row<'_>>) -> isize {
     let cost = |row: Option<Row<'_>>| row.map_or(0, |row| row.cost().cast_signed());
     cost(now) - cost(before)
 }

@@ -1,8 +1,8 @@
-//! Rows in memory: those that change, and those that are being written to a table.
+//! The write buffer: each group's active memtable, and the immutable one that is being flushed.
 //!
-//! A state machine overwrites a few rows with every batch (the applied position, the session) and removes others soon
-//! after it wrote them (outcomes that the client has acknowledged). Here such rows change in place, and what came and
-//! went never reaches the disk.
+//! A state machine overwrites a few rows with every batch (the applied position, the session) and removes others soon after
+//! writing them (outcomes that the client has acknowledged). Here such rows change in place, and a row deleted before its flush
+//! never reaches the disk.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,63 +24,63 @@ use super::{
 /// Rows of a batch that go to the memtables together. Sorting so few allocates nothing.
 const ROWS_AT_ONCE: usize = 64;
 
-/// A group's rows in memory, and where those on disk are.
+/// A group's memtables, and the space that holds its rows on disk.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) space: Space,
     pub(super) changed: Rows,
-    /// Older than the changed ones: on their way to the disk.
-    pub(super) leaving: Rows,
-    /// Rows of it were in a damaged table: it can only end.
+    /// The immutable memtable that is being flushed. It is older than `changed`.
+    pub(super) flushing: Rows,
+    /// The group had rows in a damaged table, and can only be dropped.
     pub(super) is_lost: bool,
 }
 
 impl Group {
     fn new(space: Space) -> Self {
-        Self { space, changed: Rows::default(), leaving: Rows::default(), is_lost: false }
+        Self { space, changed: Rows::default(), flushing: Rows::default(), is_lost: false }
     }
 
-    /// The value of a row that is in memory; `Some(None)`: it is removed.
+    /// Looks a key up in the memtables. `Some(None)` is a tombstone.
     pub(super) fn value(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        let row = self.changed.get(key).or_else(|| self.leaving.get(key))?;
+        let row = self.changed.get(key).or_else(|| self.flushing.get(key))?;
         Some(row.value.map(Value::to_bytes))
     }
 }
 
-/// All rows, as of now.
+/// The store's current state: the memtables and the version of the tables.
 #[derive(Debug)]
 pub(super) struct Buffer {
     pub(super) groups: BTreeMap<GroupKey, Group>,
-    /// Where the disk says that groups are: it may still name ended ones.
+    /// Each group's space as recorded on disk. It may still include dropped groups.
     pub(super) named: BTreeMap<GroupKey, Space>,
     next_space: Space,
     /// Whether a group was ever lost.
     has_lost: bool,
-    /// What is on disk.
+    /// The current version of the tables.
     pub(super) version: Arc<Version>,
     changed_bytes: usize,
-    leaving_bytes: usize,
+    flushing_bytes: usize,
     /// Counts the batches.
     pub(super) committed: u64,
     /// Batches up to this one are on disk.
     pub(super) durable: u64,
-    /// The disk has no room: what is here waits.
+    /// The disk is full, so the buffered rows cannot be flushed yet.
     pub(super) full: bool,
     /// What is on disk is unknown: nothing more may be written.
     pub(super) failed: Option<Error>,
 }
 
-/// Rows to write to the disk together.
+/// The contents of one flush.
 #[derive(Debug)]
-pub(super) struct Leaving {
-    /// By the space they go to.
+pub(super) struct Flush {
+    /// The rows, by destination space.
     pub(super) rows: BTreeMap<Space, (GroupKey, Rows)>,
-    /// Groups that are somewhere else than the disk says.
+    /// Groups whose space differs from the one recorded on disk.
     pub(super) named: BTreeMap<GroupKey, Space>,
-    /// Groups that are no more.
+    /// Groups that were dropped.
     pub(super) ended: BTreeSet<GroupKey>,
     pub(super) next_space: Space,
-    /// They hold everything up to this batch.
+    /// The flush covers all batches up to this one.
     committed: u64,
 }
 
@@ -93,7 +93,7 @@ impl Buffer {
             has_lost: false,
             version,
             changed_bytes: 0,
-            leaving_bytes: 0,
+            flushing_bytes: 0,
             committed: 0,
             durable: 0,
             full: false,
@@ -101,13 +101,13 @@ impl Buffer {
         }
     }
 
-    /// No group has been here, or behind it.
+    /// The first space that has never been allocated.
     pub(super) fn next_space(&self) -> Space {
         self.next_space
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.changed_bytes + self.leaving_bytes
+        self.changed_bytes + self.flushing_bytes
     }
 
     pub(super) fn changed_bytes(&self) -> usize {
@@ -121,12 +121,12 @@ impl Buffer {
                 .any(|change| self.groups.get(&GroupKey::of(change.key)).is_some_and(|group| group.is_lost))
     }
 
-    /// Gives up groups whose rows on disk are damaged.
+    /// Marks groups whose rows on disk are damaged as lost.
     pub(super) fn lose(&mut self, groups: &BTreeSet<GroupKey>) {
         self.has_lost = true;
         for key in groups {
             let damaged = self.named.remove(key);
-            // One that has begun anew since needs nothing of them.
+            // A group that was recreated since does not need those rows.
             if let Some(group) = self.groups.get_mut(key).filter(|group| Some(group.space) == damaged) {
                 self.changed_bytes -= group.changed.bytes();
                 *group = Group { is_lost: true, ..Group::new(group.space) };
@@ -157,7 +157,7 @@ impl Buffer {
         self.committed += 1;
     }
 
-    /// Ends a group: its next row begins another one, in a space of its own.
+    /// Drops a group. Its next row recreates it in a new space.
     pub(super) fn end(&mut self, key: GroupKey) {
         if let Some(group) = self.groups.remove(&key) {
             self.changed_bytes -= group.changed.bytes();
@@ -165,39 +165,39 @@ impl Buffer {
         }
     }
 
-    /// Takes what has changed, to be written to the disk. It stays readable here until [`Buffer::arrived`].
-    pub(super) fn leave(&mut self) -> Option<Leaving> {
-        assert!(self.leaving_bytes == 0, "what left before has arrived");
+    /// Freezes the active memtables for a flush. Their rows stay readable until [`Buffer::finish_flush`].
+    pub(super) fn begin_flush(&mut self) -> Option<Flush> {
+        assert!(self.flushing_bytes == 0, "the previous flush has finished");
         if self.committed == self.durable {
             return None;
         }
         let mut rows = BTreeMap::new();
         for (&key, group) in &mut self.groups {
             if group.changed.bytes() > 0 {
-                group.leaving = take(&mut group.changed);
-                rows.insert(group.space, (key, group.leaving.clone()));
+                group.flushing = take(&mut group.changed);
+                rows.insert(group.space, (key, group.flushing.clone()));
             }
         }
-        self.leaving_bytes = take(&mut self.changed_bytes);
+        self.flushing_bytes = take(&mut self.changed_bytes);
         let is_new =
             |(key, group): &(&GroupKey, &Group)| !group.is_lost && self.named.get(key) != Some(&group.space);
         let named = self.groups.iter().filter(is_new).map(|(&key, group)| (key, group.space)).insert_all();
         let ended = self.named.keys().filter(|key| !self.groups.contains_key(key)).copied().insert_all();
-        Some(Leaving { rows, named, ended, next_space: self.next_space, committed: self.committed })
+        Some(Flush { rows, named, ended, next_space: self.next_space, committed: self.committed })
     }
 
-    /// What left is on disk, in this version of it.
-    pub(super) fn arrived(&mut self, leaving: &Leaving, version: Arc<Version>) {
-        for (key, _) in leaving.rows.values() {
+    /// Completes a flush, whose rows are now in `version`.
+    pub(super) fn finish_flush(&mut self, flush: &Flush, version: Arc<Version>) {
+        for (key, _) in flush.rows.values() {
             if let Some(group) = self.groups.get_mut(key) {
-                group.leaving = Rows::default();
+                group.flushing = Rows::default();
             }
         }
-        self.named.retain(|key, _| !leaving.ended.contains(key));
-        self.named.extend(&leaving.named);
-        self.leaving_bytes = 0;
+        self.named.retain(|key, _| !flush.ended.contains(key));
+        self.named.extend(&flush.named);
+        self.flushing_bytes = 0;
         self.full = false;
-        self.durable = leaving.committed;
+        self.durable = flush.committed;
         self.version = version;
     }
 }

@@ -19,9 +19,9 @@ const LAST: u8 = 6;
 /// tell it nearly always which one to open.
 pub(super) const LEVEL_0_TABLES: usize = 32;
 const TIER_RUNS: usize = 4;
-/// A full compaction is due when one row in so many is a tombstone. Its cost is then in proportion to the deletions.
+/// A full compaction is due when one row in this many is a tombstone. Its cost is then in proportion to the deletions.
 const ROWS_PER_TOMBSTONE: u64 = 6;
-/// An idle store is compacted fully if its last level is at most so many times the rest.
+/// An idle store is compacted fully if its last level is at most this many times the rest.
 const IDLE_RATIO: u64 = 4;
 
 /// A compaction of a level with more bytes is long.
@@ -59,7 +59,7 @@ impl Step {
 #[derive(Debug, Default)]
 pub(super) struct Scheduler {
     busy: [bool; LEVELS],
-    /// The level at which the full compaction in progress goes on.
+    /// The level at which the running full compaction continues.
     full: Option<u8>,
     /// The last full compaction has failed.
     has_failed: bool,
@@ -130,7 +130,7 @@ impl Scheduler {
         steps.into_iter().flatten().find(|step| self.is_free(*step))
     }
 
-    /// A step that has failed is chosen again. A full compaction then begins anew.
+    /// A step that has failed is chosen again. A full compaction then restarts.
     pub(super) fn end(&mut self, step: Step, has_succeeded: bool) {
         self.busy[step.levels()].fill(false);
         match step {

@@ -1,7 +1,6 @@
-//! Where the tables are: a directory for each time that they were written anew, the latest counts.
+//! Generations of the tables. Each rebuild writes a new numbered directory, and the highest number is current.
 //!
-//! A new generation is written beside the old one and comes to its name only when it is complete. So a crash at any
-//! moment leaves the old one, or the new one.
+//! A new generation is written under a temporary name and renamed once it is complete, so a crash leaves the old one or the new one.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -11,7 +10,7 @@ use std::{
 };
 
 const LOCK_FILE: &str = "lock";
-/// How long a lock that is held is waited for: longer than a request may take.
+/// Attempts to take a held lock. Together they last longer than a request may take.
 const LOCK_ATTEMPTS: u32 = 300;
 const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 const UNFINISHED: &str = "new";
@@ -23,14 +22,14 @@ pub(super) struct Generations {
     _lock: File,
 }
 
-/// The directory of one generation. Whoever looks at its tables holds it.
+/// The directory of one generation. Every reader of its tables holds a reference.
 #[derive(Debug)]
 pub(super) struct Generation {
     number: u64,
     pub(super) path: PathBuf,
-    /// A read found that a table is not what was written.
+    /// A read found a corrupt table.
     pub(super) damaged: AtomicBool,
-    /// Another generation took its place.
+    /// A newer generation has replaced this one.
     retired: AtomicBool,
 }
 
@@ -49,7 +48,7 @@ pub(super) fn any(path: &Path) -> io::Result<bool> {
 }
 
 impl Generations {
-    /// Locks the directory of a store; creates it where it does not exist.
+    /// Locks the directory of a store; creates it if necessary.
     #[expect(
         clippy::disallowed_methods,
         reason = "tables are opened on a blocking thread, and never simulated"
@@ -68,7 +67,7 @@ impl Generations {
         Err(io::Error::other("it is open elsewhere"))
     }
 
-    /// The latest generation, or the first where there is none. Removes all others.
+    /// The latest generation, or the first if there is none. Removes all others.
     pub(super) fn latest(&self) -> io::Result<Generation> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
@@ -88,14 +87,14 @@ impl Generations {
         Ok(self.generation(latest))
     }
 
-    /// The directories of all generations but one. A retired one goes with its last reader.
+    /// The directories of all generations but one. A retired one is deleted when its last reader is done.
     pub(super) fn others(&self, own: &Generation) -> io::Result<Vec<PathBuf>> {
         let paths =
             fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         Ok(paths.into_iter().filter(|path| path.is_dir() && *path != own.path).collect())
     }
 
-    /// Where the generation behind another one is to be written.
+    /// Returns a clean temporary path for writing a new generation.
     pub(super) fn begin(&self, number: u64) -> io::Result<PathBuf> {
         let path = self.name(number).with_extension(UNFINISHED);
         match fs::remove_dir_all(&path) {
@@ -104,14 +103,14 @@ impl Generations {
         }
     }
 
-    /// Gives a generation that is complete, and not open, its name. That is durable after [`Generations::sync`].
+    /// Renames a complete, closed generation into place. The rename is durable after [`Generations::sync`].
     pub(super) fn finish(&self, number: u64) -> io::Result<Generation> {
         let name = self.name(number);
         fs::rename(name.with_extension(UNFINISHED), &name)?;
         Ok(self.generation(number))
     }
 
-    /// Makes the names of the directory and of what is in it durable.
+    /// Flushes the store's directory and its parent.
     pub(super) fn sync(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()?;
         match self.path.parent() {
@@ -135,12 +134,12 @@ impl Generations {
 }
 
 impl Generation {
-    /// The number of the generation that takes this one's place.
+    /// The number of the next generation.
     pub(super) fn next(&self) -> u64 {
         self.number + 1
     }
 
-    /// Lets its files go as soon as nobody looks at them.
+    /// Marks the generation for deletion when its last reference is dropped.
     pub(super) fn retire(&self) {
         self.retired.store(true, Relaxed);
     }

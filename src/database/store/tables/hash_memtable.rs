@@ -8,16 +8,16 @@ use std::{collections::hash_map::Entry, fmt, sync::OnceLock};
 use bytes::Bytes;
 use kotoba_base::hashed::HashMap;
 
-use super::row::{Row, head, more_cost};
+use super::row::{Row, head, cost_delta};
 
 /// These two bound the conversion to a sorted memtable, which holds the store's write lock.
 const BYTES_MAX: usize = 8 << 20;
 const ROWS_MAX: usize = 48 << 10;
 const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_MAX: usize = 16 << 10;
-/// Bytes that rows which are gone may take, beside a quarter of all.
+/// Bytes that dead records may take, in addition to a quarter of the total.
 const WASTE_BYTES: usize = 1 << 10;
-/// Keys that are equal in so many bytes are compared as a whole.
+/// Keys with a common prefix of this length are compared in full.
 const RADIX_BYTES_MAX: usize = 64;
 
 /// Where a record begins.
@@ -37,10 +37,10 @@ pub(super) struct HashMemtable {
 
 #[derive(Default)]
 struct Records {
-    /// None of them ever moves.
+    /// A chunk is never reallocated.
     chunks: Vec<Vec<u8>>,
     large: Vec<Bytes>,
-    /// Records of rows that are gone, with their lengths. The outcome of a request mostly takes the place of another one.
+    /// The free list: dead records and their lengths. A request's outcome usually reuses the record of an earlier one.
     free: Vec<(Place, usize)>,
     bytes: usize,
     wasted: usize,
@@ -61,8 +61,8 @@ impl HashMemtable {
         Some(self.records.row(*self.places.get(&hash(key))?)).filter(|row| row.key == key)
     }
 
-    /// Puts a row behind what has become of it so far. Returns what the rows cost more; nothing where the row is not taken, and
-    /// they are better kept sorted from now on.
+    /// Applies a change on top of any earlier one of the same key, and returns the change in memory cost. `None` means that the
+    /// change was not applied, and that the caller should convert to a sorted memtable.
     pub(super) fn change(&mut self, row: Row<'_>) -> Option<isize> {
         let Self { places, records, sorted } = self;
         if sorted.get().is_some()
@@ -76,23 +76,23 @@ impl HashMemtable {
             Entry::Vacant(vacant) => {
                 let Some(row) = row.after(None) else { return Some(0) };
                 vacant.insert(records.add(row));
-                Some(more_cost(None, Some(row)))
+                Some(cost_delta(None, Some(row)))
             }
             Entry::Occupied(mut place) => {
                 let before = Some(records.row(*place.get())).filter(|before| before.key == row.key)?;
                 let row = row.after(Some(before));
-                let more = more_cost(Some(before), row);
+                let delta = cost_delta(Some(before), row);
                 records.remove(*place.get());
                 match row {
                     Some(row) => place.insert(records.add(row)),
                     None => place.remove(),
                 };
-                Some(more)
+                Some(delta)
             }
         }
     }
 
-    /// The rows from `start`, which is included, to `end`, which is not; `None`: to the last.
+    /// The rows in `start..end`. An `end` of `None` means unbounded.
     pub(super) fn range<'p>(
         &'p self,
         start: &[u8],
@@ -119,11 +119,11 @@ impl HashMemtable {
                 *digit = u64::from_be_bytes(head(key_at(*place).get(depth..).unwrap_or_default()));
             }
             rows.sort_unstable_by_key(|(digit, _)| *digit);
-            for alike in rows.chunk_by(|one, next| one.0 == next.0) {
+            for same_digit in rows.chunk_by(|one, next| one.0 == next.0) {
                 unsorted.extend(
-                    (alike.len() > 1).then(|| (start..start + alike.len(), depth + size_of::<u64>())),
+                    (same_digit.len() > 1).then(|| (start..start + same_digit.len(), depth + size_of::<u64>())),
                 );
-                start += alike.len();
+                start += same_digit.len();
             }
         }
         rows.iter().map(|(_, place)| *place).collect()

@@ -1,7 +1,7 @@
-//! Files of tables that were never finished.
+//! Removes the orphaned files of unfinished tables.
 //!
-//! A flush or a merge that fails leaves what it has written, and the library removes that only when it is opened next. On
-//! a disk that was too small for a merge it would take all the room that there was.
+//! A failed flush or compaction leaves its output behind, and `lsm-tree` removes that only on the next open. On a disk too small
+//! for a compaction, it would take all the free space.
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +14,7 @@ use lsm_tree::file::TABLES_FOLDER;
 
 use super::lock;
 
-/// Tells the files of a directory of tables from what is left over there.
+/// Distinguishes finished tables from orphaned files.
 pub(super) struct Leftovers {
     directory: PathBuf,
     /// Tables that a version has or had. The library removes them itself, when the last reader is done.
@@ -26,21 +26,21 @@ impl Leftovers {
         Self { directory: directory.into(), finished: Mutex::default() }
     }
 
-    /// These tables are not left over, now or later.
-    pub(super) fn spare(&self, tables: impl Iterator<Item = u64>) {
+    /// Protects these tables from removal, now and later.
+    pub(super) fn protect(&self, tables: impl Iterator<Item = u64>) {
         lock(&self.finished).extend(tables);
     }
 
-    /// The tables that were spared, with their files.
-    pub(super) fn spared(&self) -> Vec<(u64, PathBuf)> {
+    /// The protected tables and their files.
+    pub(super) fn protected(&self) -> Vec<(u64, PathBuf)> {
         let tables = self.directory.join(TABLES_FOLDER);
         lock(&self.finished).iter().map(|table| (*table, tables.join(table.to_string()))).collect()
     }
 
-    /// Removes all other files. Nobody may write a table meanwhile, and those of the manifest on disk must have been spared.
+    /// Removes all unprotected table files. No table may be written meanwhile, and the tables of the on-disk manifest must be protected.
     ///
     /// # Errors
-    /// Where the system refuses. The rest may be removed later.
+    /// If a file operation fails. A later call may remove the rest.
     pub(super) fn remove(&self) -> io::Result<()> {
         let (mut finished, mut found) = (lock(&self.finished), BTreeSet::new());
         for entry in fs::read_dir(self.directory.join(TABLES_FOLDER))? {

@@ -1,6 +1,6 @@
-//! What recent reads have found in the tables. A commit reads each row two or three times, and scans the same empty ranges.
+//! Caches of recent point lookups and empty ranges. A commit reads each row two or three times, and scans the same empty ranges.
 //!
-//! A version of the tables never changes, so an entry holds for as long as its version is read.
+//! A version of the tables never changes, so an entry stays valid for as long as its version is read.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -17,7 +17,7 @@ const ABSENT: u16 = u16::MAX;
 /// Empty ranges that one version remembers.
 const RANGES_MAX: usize = 1024;
 
-/// A direct-mapped cache of point lookups, shared by all versions. Those count from 1.
+/// A direct-mapped cache of point lookups, shared by all versions. Versions are numbered from 1.
 pub(super) struct LookupCache([Mutex<Vec<u8>>; SHARDS]);
 
 impl LookupCache {

@@ -1,7 +1,7 @@
-//! The file that names the manifest, which in turn names the tables: its number, and a checksum of its bytes.
+//! Validates the `current` file, which holds the number and checksum of the manifest that lists the tables.
 //!
-//! The library writes the checksum and never reads it. With a flipped bit in the manifest it would take older rows for
-//! newer ones, or remove tables; without this file it would begin an empty tree among the old tables.
+//! `lsm-tree` writes the checksum but never verifies it. A flipped bit in the manifest could make it take old rows for new ones,
+//! or delete tables. Without this file it would start an empty tree among the old tables.
 
 use std::{
     fs,
@@ -13,11 +13,11 @@ use std::{
 use lsm_tree::file::{CURRENT_VERSION_FILE, TABLES_FOLDER};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Which manifest a directory of tables has.
+/// The `current` file of a directory of tables.
 pub(super) struct Current {
     directory: PathBuf,
-    /// What the file says may not be what the disk has.
-    is_unsure: AtomicBool,
+    /// The file's cached contents may not be durable.
+    is_dirty: AtomicBool,
 }
 
 fn damaged(cause: &str) -> io::Error {
@@ -26,24 +26,24 @@ fn damaged(cause: &str) -> io::Error {
 
 impl Current {
     pub(super) fn new(directory: &Path) -> Self {
-        Self { directory: directory.into(), is_unsure: AtomicBool::new(false) }
+        Self { directory: directory.into(), is_dirty: AtomicBool::new(false) }
     }
 
     fn path(&self) -> PathBuf {
         self.directory.join(CURRENT_VERSION_FILE)
     }
 
-    /// What the file says where it names this manifest.
-    fn naming(&self, manifest: u64) -> io::Result<Vec<u8>> {
+    /// The contents of the file when it points to this manifest.
+    fn contents_for(&self, manifest: u64) -> io::Result<Vec<u8>> {
         const XXH3: u8 = 0;
         let checksum = xxh3_128(&fs::read(self.directory.join(format!("v{manifest}")))?);
         Ok([&manifest.to_le_bytes()[..], &checksum.to_le_bytes(), &[XXH3]].concat())
     }
 
-    /// Whether there is a manifest; there is none in a new directory.
+    /// Verifies the manifest, and returns whether there is one. A new directory has none.
     ///
     /// # Errors
-    /// Where it is not what was written, or there are tables without one.
+    /// If the manifest is corrupt, or there are tables without one.
     pub(super) fn check(&self) -> io::Result<bool> {
         if !fs::exists(self.path())? {
             let tables = self.directory.join(TABLES_FOLDER);
@@ -52,27 +52,27 @@ impl Current {
         }
         let found = fs::read(self.path())?;
         match found.first_chunk() {
-            Some(manifest) if found == self.naming(u64::from_le_bytes(*manifest))? => Ok(true),
+            Some(manifest) if found == self.contents_for(u64::from_le_bytes(*manifest))? => Ok(true),
             _ => Err(damaged("the list of tables is not what was written")),
         }
     }
 
-    /// Makes sure that the disk names this manifest, which is the one in memory. Nobody may write another one meanwhile.
+    /// Ensures that the file durably points to `manifest`, the one in memory. No other manifest may be written meanwhile.
     ///
-    /// A change of the manifest may fail after the disk has heard of it. The next attempt would then overwrite the very
-    /// manifest that counts after a crash.
+    /// A manifest update may fail after reaching the disk. The next attempt would then overwrite the very manifest that recovery
+    /// would use.
     ///
     /// # Errors
-    /// Where the disk fails.
-    pub(super) fn settle(&self, manifest: u64) -> io::Result<()> {
-        if self.is_unsure.load(Relaxed) || !fs::read(self.path())?.starts_with(&manifest.to_le_bytes()) {
-            self.is_unsure.store(true, Relaxed);
-            // In its place, which needs no room on a full disk. It is less than a sector.
-            let naming = self.naming(manifest)?;
+    /// If the disk fails.
+    pub(super) fn sync_manifest_pointer(&self, manifest: u64) -> io::Result<()> {
+        if self.is_dirty.load(Relaxed) || !fs::read(self.path())?.starts_with(&manifest.to_le_bytes()) {
+            self.is_dirty.store(true, Relaxed);
+            // Overwrite in place, which works on a full disk. The contents are smaller than a sector.
+            let contents = self.contents_for(manifest)?;
             let mut file = fs::File::options().write(true).open(self.path())?;
-            file.write_all(&naming)?;
+            file.write_all(&contents)?;
             file.sync_all()?;
-            self.is_unsure.store(false, Relaxed);
+            self.is_dirty.store(false, Relaxed);
         }
         Ok(())
     }

@@ -1,13 +1,12 @@
-//! Rows in sorted tables on disk, for whoever keeps a log of its own.
+//! An LSM tree without a write-ahead log, for callers that keep their own log.
 //!
-//! There is no journal here: what is committed waits in one bounded buffer and leaves it as sorted tables, all of it
-//! together. So the disk always holds what was there behind one of the commits, and whoever has a log applies the rest
-//! again after a crash.
+//! Commits go to one bounded write buffer, which is flushed atomically as sorted tables. So the disk always holds the state as of
+//! some commit, and after a crash the caller reapplies the rest from its log.
 //!
-//! A key's first four bytes name its group. A group's rows lie in a *space* of their own, so that a group can end, and
-//! begin anew, at once: the rows of an ended space are dropped when their tables are merged.
+//! A key's first four bytes name its group. On disk each group has its own key prefix, its *space*, so a group can be dropped and
+//! recreated instantly. Compaction discards the rows of dropped spaces.
 //!
-//! Readers take what is in memory and the tables as of then, under a lock that is never held while the disk works.
+//! Readers take the memtables and the current version of the tables under a lock that is never held during disk I/O.
 
 mod buffer;
 mod compaction;
@@ -44,38 +43,37 @@ use lsm_tree::UserKey;
 use kotoba_base::InsertAll as _;
 
 use self::{
-    buffer::{Buffer, Leaving},
+    buffer::{Buffer, Flush},
     generation::{Generation, Generations},
     tree::{LEVEL_0_RUNS_MAX, Tree},
     workers::{Signals, Workers},
 };
 pub(crate) use self::{
-    read::{Stretch, TablesView},
+    read::{ScanRange, TablesView},
     rebuild::{exists, import},
 };
 use super::shared_map::row;
 pub(crate) use super::shared_map::row::{Row, SMALL_VALUE_BYTES, Value};
 
-/// How long a disk without room, or a system without file descriptors, is left alone before the next attempt.
+/// The delay before a retry when the disk is full or file descriptors are exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// A merge may do much, and fill the disk, before it fails. Each time it waits twice as many of those intervals, up to this many.
+/// A compaction may fill the disk before it fails, so its retries back off exponentially, up to this many intervals.
 const RETRY_INTERVALS_MAX: u32 = 256;
 
-/// Tables are merged without need when hardly anything came for so long …
+/// An idle compaction starts when few writes have arrived for this long …
 const QUIET_INTERVAL: Duration = Duration::from_secs(3);
-/// … less than this part of the memory for it. A merge would soon be needed again.
+/// … namely less than this fraction of the write buffer. With more, another compaction would soon be needed.
 const QUIET_SHARE: usize = 16;
 
-/// The knobs of sorted tables.
+/// The options of the LSM store.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct TablesOptions {
     /// Memory for blocks read from disk. Default 32 MiB.
     pub cache_bytes: u64,
-    /// Memory for rows that are not in a table yet, those included that are being written. Writers wait when it is
-    /// used up. Default 32 MiB.
+    /// Memory for the write buffer, including rows being flushed. Writers stall when it is full. Default 32 MiB.
     pub write_buffer_bytes: u64,
-    /// Bits of bloom filter per row: 10 makes one read in a hundred look at a table in vain. Default 10.
+    /// Bloom filter bits per row. The default of 10 gives about 1% false positives.
     pub bloom_bits_per_row: f32,
     /// Compactions of different levels that may run at once. Default 2.
     pub compaction_threads: usize,
@@ -95,13 +93,13 @@ impl Default for TablesOptions {
 /// Why rows could not be read or written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Error {
-    /// The disk, or the user's share of it, is full.
+    /// The disk is full, or the quota is exceeded.
     Full { action: &'static str },
-    /// The process has as many files open as it may.
+    /// The process is out of file descriptors.
     Busy { action: &'static str },
-    /// The operating system refused.
+    /// Any other I/O error.
     Io { action: &'static str, cause: String },
-    /// What is on disk is not what was written.
+    /// The data on disk is corrupt.
     Damaged { action: &'static str, cause: String },
 }
 
@@ -118,13 +116,13 @@ impl Error {
         }
     }
 
-    /// A group whose rows were in a damaged table.
+    /// The error for a group whose rows were in a damaged table.
     fn lost() -> Self {
         Self::Damaged { action: "read", cause: "rows of this group were in a damaged table".to_owned() }
     }
 
-    /// Whether the same may succeed later, without anybody's doing.
-    fn passes(&self) -> bool {
+    /// Whether a retry may succeed without intervention.
+    fn is_transient(&self) -> bool {
         matches!(self, Self::Full { .. } | Self::Busy { .. })
     }
 }
@@ -162,7 +160,7 @@ impl GroupKey {
         Self(row::head(key), key.len().min(4) as u8)
     }
 
-    /// The rest of one of the group's keys.
+    /// Strips the group prefix from a key.
     fn strip(self, key: &[u8]) -> &[u8] {
         &key[usize::from(self.1)..]
     }
@@ -172,12 +170,12 @@ impl GroupKey {
     }
 }
 
-/// Where a group's rows are on disk: what takes the place of the group in their keys.
+/// The prefix that replaces the group in its keys on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Space(u32);
 
 impl Space {
-    /// The store's own: which group is where.
+    /// The space of the store's metadata, which maps groups to spaces.
     const OWN: Self = Self(0);
 
     fn of(key: &[u8]) -> Self {
@@ -185,7 +183,7 @@ impl Space {
     }
 
     fn next(self) -> Self {
-        Self(self.0.checked_add(1).expect("no node has seen four billion replicas begin"))
+        Self(self.0.checked_add(1).expect("space numbers do not overflow u32"))
     }
 
     /// The key on disk of a row of this space.
@@ -194,7 +192,7 @@ impl Space {
     }
 }
 
-/// The store's own rows: what a directory is, and one row a group.
+/// The store's metadata rows: a header, and one row per group.
 mod own {
     use super::{Error, GroupKey, Space};
 
@@ -217,7 +215,7 @@ mod own {
         (group_key(group), space.0.to_le_bytes().to_vec())
     }
 
-    /// What a row says.
+    /// A decoded metadata row.
     pub(super) enum Own {
         Next(Space),
         Group(GroupKey, Space),
@@ -234,44 +232,43 @@ mod own {
     }
 }
 
-/// What the store has done, for metrics.
+/// The store's counters, for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Batches that had to wait until there was room in memory.
+    /// Batches that stalled on a full write buffer.
     pub(crate) waits: AtomicU64,
-    /// Times that rows left memory for a table.
+    /// Memtable flushes.
     pub(crate) flushes: AtomicU64,
-    /// Times that tables were merged.
+    /// Compactions.
     pub(crate) merges: AtomicU64,
 }
 
-/// Sorted tables and the rows that are on their way there. Clones share them; when the last one is dropped, what is in
-/// memory only is lost.
+/// A shared handle to the LSM tree. Unflushed rows are lost when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Tables {
     store: Arc<Store>,
-    // Behind the store: its threads end first, then its files are closed.
+    // Declared after `store`, so that the threads exit before the files are closed.
     _workers: Arc<Workers>,
 }
 
 #[derive(Debug)]
 struct Store {
     /// Replaced when tables are damaged.
-    place: RwLock<Arc<Place>>,
+    current: RwLock<Arc<OpenTree>>,
     generations: Generations,
     options: TablesOptions,
     buffer: RwLock<Buffer>,
-    /// Held while rows are written to the tables.
+    /// Held during a flush.
     writing: Mutex<()>,
-    /// Shared while tables are merged. Taken before `writing`.
+    /// Held shared during a compaction. Taken before `writing`.
     merging: RwLock<()>,
     scrub: Mutex<Option<scrub::Scrub>>,
-    /// The last merge found no room on the disk.
+    /// The last compaction failed on a full disk.
     cannot_merge: AtomicBool,
-    /// Held by whoever replaces the version, so that a later one never gives way to an earlier one.
+    /// Held while the version is replaced, so that an older version never replaces a newer one.
     publishing: Mutex<()>,
     signals: Arc<Signals>,
-    /// Counts what may help those who wait.
+    /// Counts the events that may unblock waiting threads.
     progress: Mutex<u64>,
     progressed: Condvar,
     counters: Counters,
@@ -280,14 +277,14 @@ struct Store {
 /// Runs one compaction. Returns whether one was due.
 type Compaction = fn(&Tree) -> Result<bool, Error>;
 
-/// The tables, and where they are.
+/// An open tree and its generation.
 #[derive(Debug)]
-struct Place {
+struct OpenTree {
     tree: Tree,
     generation: Arc<Generation>,
 }
 
-impl Place {
+impl OpenTree {
     fn open(generation: &Arc<Generation>, options: &TablesOptions) -> Result<Self, Error> {
         Ok(Self { tree: Tree::open(&generation.path, options)?, generation: Arc::clone(generation) })
     }
@@ -298,21 +295,21 @@ impl Place {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What stands behind these locks is whole between any two statements.
+    // The guarded data is consistent between any two statements, so poisoning is harmless.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Tables {
-    /// Opens the tables of a directory; creates both where they do not exist.
+    /// Opens the tables of a directory, creating both if necessary.
     ///
     /// # Errors
-    /// Where the directory cannot be used, is open elsewhere, or holds damaged tables.
+    /// If the directory cannot be used, is open elsewhere, or holds damaged tables.
     pub(crate) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
         let failed = |error: io::Error| Error::of_io("open", &error);
         let generations = Generations::lock(directory).map_err(failed)?;
-        let place = Place::open(&Arc::new(generations.latest().map_err(failed)?), options)?;
+        let current = OpenTree::open(&Arc::new(generations.latest().map_err(failed)?), options)?;
         generations.sync().map_err(failed)?;
-        let version = Arc::new(place.version());
+        let version = Arc::new(current.version());
         let (mut spaces, mut next) = (BTreeMap::new(), Space::OWN.next());
         let own = version.range(Space::OWN.0.to_be_bytes().to_vec(), Some(next.0.to_be_bytes().to_vec()));
         for row in own {
@@ -324,9 +321,9 @@ impl Tables {
                 }
             }
         }
-        place.tree.keep_only(spaces.values().copied().insert_all());
+        current.tree.keep_only(spaces.values().copied().insert_all());
         let store = Arc::new(Store {
-            place: RwLock::new(Arc::new(place)),
+            current: RwLock::new(Arc::new(current)),
             generations,
             options: options.clone(),
             buffer: RwLock::new(Buffer::new(spaces, next, version)),
@@ -345,15 +342,15 @@ impl Tables {
         Ok(Self { store, _workers: Arc::new(workers) })
     }
 
-    /// Makes all changes, or none, in memory. Waits while that is full of rows that are not on disk yet.
+    /// Applies the changes atomically to the write buffer. Stalls while the buffer is full.
     ///
     /// # Errors
-    /// Where the disk failed before.
+    /// If the disk failed earlier.
     pub(crate) fn commit<'r>(&self, changes: impl Iterator<Item = Row<'r>> + Clone) -> Result<(), Error> {
         let store = &*self.store;
         let budget = usize::try_from(store.options.write_buffer_bytes).unwrap_or(usize::MAX);
         loop {
-            let seen = store.seen();
+            let observed = store.progress_count();
             {
                 let mut buffer = store.write();
                 if let Some(error) = &buffer.failed {
@@ -362,29 +359,29 @@ impl Tables {
                 if buffer.is_lost(changes.clone()) {
                     return Err(Error::lost());
                 }
-                // With a full disk waiting would be in vain: whoever commits asks for that, and stops.
+                // Stalling on a full disk would be futile. The caller checks `is_full` and stops committing.
                 if buffer.bytes() < budget || buffer.full {
                     buffer.commit(changes);
                     let is_due = buffer.changed_bytes() >= budget / 2;
                     drop(buffer);
                     if is_due {
-                        store.order_flush();
+                        store.request_flush();
                     }
                     return Ok(());
                 }
             }
             store.counters.waits.fetch_add(1, Relaxed);
-            store.order_flush();
-            store.wait_beyond(seen);
+            store.request_flush();
+            store.wait_beyond(observed);
         }
     }
 
-    /// The first bytes of the keys of all groups.
+    /// The key prefixes of all groups.
     pub(crate) fn groups(&self) -> Vec<Vec<u8>> {
         self.store.read().groups.keys().map(|group| group.as_slice().to_vec()).collect()
     }
 
-    /// Ends a group at once, whatever it holds.
+    /// Drops a group instantly, whatever its size.
     pub(crate) fn end_group(&self, group: &[u8]) {
         self.store.write().end(GroupKey::of(group));
     }
@@ -392,12 +389,12 @@ impl Tables {
     /// Returns once everything that was committed before the call is on disk.
     ///
     /// # Errors
-    /// Where the disk fails or has no room.
+    /// If the disk fails or is full.
     pub(crate) fn persist(&self) -> Result<(), Error> {
         let store = &*self.store;
         let target = store.read().committed;
         loop {
-            let seen = store.seen();
+            let observed = store.progress_count();
             {
                 let buffer = store.read();
                 if buffer.durable >= target {
@@ -410,24 +407,24 @@ impl Tables {
                     return Err(Error::Full { action: "write" });
                 }
             }
-            store.order_flush();
-            store.wait_beyond(seen);
+            store.request_flush();
+            store.wait_beyond(observed);
         }
     }
 
-    /// Begins to make everything durable, without waiting for it.
+    /// Requests a flush without waiting for it.
     pub(crate) fn begin_persist(&self) {
-        self.store.order_flush();
+        self.store.request_flush();
     }
 
     /// How many batches were committed, and how many of them are on disk.
     ///
     /// # Errors
-    /// Where the disk failed.
+    /// If the disk failed.
     pub(crate) fn progress(&self) -> Result<(u64, u64), Error> {
-        let place = self.store.place();
-        if place.generation.damaged.load(Relaxed) {
-            place.tree.hurry();
+        let current = self.store.open_tree();
+        if current.generation.damaged.load(Relaxed) {
+            current.tree.unthrottle();
             self.store.signals.order(|orders| orders.merge = true);
         }
         let buffer = self.store.read();
@@ -452,17 +449,17 @@ impl Tables {
         self.store.read().bytes()
     }
 
-    /// What the store has done since it was opened.
+    /// The counters since the store was opened.
     pub(crate) fn counters(&self) -> &Counters {
         &self.store.counters
     }
 
     /// Bytes on disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
-        self.store.place().tree.disk_bytes()
+        self.store.open_tree().tree.disk_bytes()
     }
 
-    /// Merges what there is, whatever the store's own thread does.
+    /// Runs the idle compactions on the calling thread.
     #[cfg(test)]
     pub(crate) fn merge_now(&self) {
         self.store.merge(|tree| tree.compact(true));
@@ -470,10 +467,10 @@ impl Tables {
 
     #[cfg(test)]
     pub(crate) fn newest_runs(&self) -> usize {
-        self.store.place().tree.newest_runs()
+        self.store.open_tree().tree.newest_runs()
     }
 
-    /// Returns when nobody merges and nothing is to be merged.
+    /// Waits until no compaction is running or requested.
     #[cfg(test)]
     pub(crate) fn wait_for_merges(&self) {
         let signals = &self.store.signals;
@@ -485,7 +482,7 @@ impl Tables {
     /// The value of a key.
     ///
     /// # Errors
-    /// Where the disk fails or a table is damaged.
+    /// If the disk fails or a table is damaged.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let name = GroupKey::of(key);
         let (space, version) = {
@@ -499,17 +496,17 @@ impl Tables {
             }
             (group.space, Arc::clone(&buffer.version))
         };
-        read::patiently(|| version.get(space, name.strip(key)))
+        read::retry_while_busy(|| version.get(space, name.strip(key)))
     }
 
-    /// Everything as it is now.
+    /// Takes a snapshot of all groups.
     pub(crate) fn view(&self) -> TablesView {
         let buffer = self.store.read();
         let groups = buffer.groups.iter().map(|(&key, group)| (key, group.clone()));
         TablesView::new(groups, &buffer.version)
     }
 
-    /// One group as it is now. Costs the same however many there are.
+    /// Takes a snapshot of one group, at a cost independent of the number of groups.
     pub(crate) fn group_view(&self, group: &[u8]) -> TablesView {
         let key = GroupKey::of(group);
         let buffer = self.store.read();
@@ -527,64 +524,64 @@ impl Store {
         self.buffer.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn place(&self) -> Arc<Place> {
-        Arc::clone(&self.place.read().unwrap_or_else(PoisonError::into_inner))
+    fn open_tree(&self) -> Arc<OpenTree> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn order_flush(&self) {
+    fn request_flush(&self) {
         self.signals.order(|orders| orders.flush = true);
     }
 
-    fn seen(&self) -> u64 {
+    fn progress_count(&self) -> u64 {
         *lock(&self.progress)
     }
 
-    fn tell(&self) {
+    fn notify_progress(&self) {
         *lock(&self.progress) += 1;
         self.progressed.notify_all();
     }
 
-    fn wait_beyond(&self, seen: u64) {
+    fn wait_beyond(&self, observed: u64) {
         let progress = lock(&self.progress);
-        let _unused = self.progressed.wait_while(progress, |progress| *progress == seen);
+        let _unused = self.progressed.wait_while(progress, |progress| *progress == observed);
     }
 
-    /// Writes what is in memory to the disk.
+    /// Flushes the memtables, retrying transient errors.
     fn flush(&self) {
         if self.read().failed.is_some() {
             return;
         }
-        let Some(leaving) = self.write().leave() else { return self.tell() };
-        while let Err(error) = self.write_down(&leaving) {
-            let passes = error.passes();
+        let Some(flush) = self.write().begin_flush() else { return self.notify_progress() };
+        while let Err(error) = self.write_flush(&flush) {
+            let is_transient = error.is_transient();
             {
                 let mut buffer = self.write();
                 buffer.full = matches!(error, Error::Full { .. });
-                if !passes {
+                if !is_transient {
                     buffer.failed = Some(error);
                 }
             }
-            self.tell();
-            // Whoever merges removes what this attempt has left.
-            self.place().tree.hurry();
+            self.notify_progress();
+            // The compaction thread removes this attempt's partial files.
+            self.open_tree().tree.unthrottle();
             self.signals.order(|orders| orders.merge = true);
-            if !passes || !self.signals.pause() {
+            if !is_transient || !self.signals.pause() {
                 return;
             }
         }
         self.counters.flushes.fetch_add(1, Relaxed);
-        self.tell();
+        self.notify_progress();
         self.signals.order(|orders| orders.merge = true);
     }
 
-    fn write_down(&self, leaving: &Leaving) -> Result<(), Error> {
+    fn write_flush(&self, flush: &Flush) -> Result<(), Error> {
         let _alone = lock(&self.writing);
         if let Some(error) = &self.read().failed {
             return Err(error.clone());
         }
-        let place = self.place();
-        if place.tree.newest_runs() >= LEVEL_0_RUNS_MAX {
-            // Only a merge makes room for more.
+        let current = self.open_tree();
+        if current.tree.newest_runs() >= LEVEL_0_RUNS_MAX {
+            // Level 0 is full until a compaction runs.
             let action = "write";
             return Err(if self.cannot_merge.load(Relaxed) {
                 Error::Full { action }
@@ -593,11 +590,11 @@ impl Store {
             });
         }
         let mut own: BTreeMap<Vec<u8>, Option<Vec<u8>>> =
-            leaving.ended.iter().map(|&group| (own::group_key(group), None)).insert_all();
-        let named = leaving.named.iter().map(|(&group, &space)| own::group(group, space));
-        own.extend(named.chain(once(own::header(leaving.next_space))).map(|(key, value)| (key, Some(value))));
+            flush.ended.iter().map(|&group| (own::group_key(group), None)).insert_all();
+        let named = flush.named.iter().map(|(&group, &space)| own::group(group, space));
+        own.extend(named.chain(once(own::header(flush.next_space))).map(|(key, value)| (key, Some(value))));
         let own = own.iter().map(|(key, value)| (UserKey::new(key), value.as_deref()));
-        let rows = leaving.rows.iter().flat_map(|(space, (_, rows))| {
+        let rows = flush.rows.iter().flat_map(|(space, (_, rows))| {
             let mut key = space.key(&[]);
             rows.range(&[], None).map(move |row| {
                 key.truncate(size_of::<Space>());
@@ -605,37 +602,37 @@ impl Store {
                 (UserKey::new(&key), row.value.map(Value::as_slice))
             })
         });
-        // A merge may begin as soon as the rows are there, and must know whose they are.
-        let mut living: BTreeSet<Space> = self.read().named.values().copied().insert_all();
-        living.extend(leaving.rows.keys());
-        place.tree.keep_only(living);
-        place.tree.write(own.chain(rows))?;
-        self.publish(&place, |buffer, version| buffer.arrived(leaving, version));
-        let living = self.read().named.values().copied().insert_all();
-        place.tree.keep_only(living);
+        // A compaction may start as soon as the rows are written, and must know that their spaces are live.
+        let mut live_spaces: BTreeSet<Space> = self.read().named.values().copied().insert_all();
+        live_spaces.extend(flush.rows.keys());
+        current.tree.keep_only(live_spaces);
+        current.tree.write(own.chain(rows))?;
+        self.publish(&current, |buffer, version| buffer.finish_flush(flush, version));
+        let live_spaces = self.read().named.values().copied().insert_all();
+        current.tree.keep_only(live_spaces);
         Ok(())
     }
 
-    /// Shows readers what is on disk now.
-    fn publish(&self, place: &Place, show: impl FnOnce(&mut Buffer, Arc<tree::Version>)) {
+    /// Publishes the current version of the tables to readers.
+    fn publish(&self, current: &OpenTree, update: impl FnOnce(&mut Buffer, Arc<tree::Version>)) {
         let _first = lock(&self.publishing);
-        let version = Arc::new(place.version());
+        let version = Arc::new(current.version());
         let old = Arc::clone(&self.read().version);
-        show(&mut self.write(), version);
-        // Closes and deletes files, where nobody else looks at them: not under the lock.
+        update(&mut self.write(), version);
+        // Dropping the last reference closes and deletes files, so do it outside the buffer's lock.
         drop(old);
     }
 
-    /// Waits until hardly anything comes. Returns false where a merge is needed before.
+    /// Waits until the store is idle. Returns false if a compaction is requested first.
     fn is_quiet(&self) -> bool {
-        let much = usize::try_from(self.options.write_buffer_bytes).unwrap_or(usize::MAX) / QUIET_SHARE;
+        let threshold = usize::try_from(self.options.write_buffer_bytes).unwrap_or(usize::MAX) / QUIET_SHARE;
         loop {
-            // Rows that leave order a merge when they have arrived.
+            // A flush requests a compaction when it finishes, which ends this wait.
             let before = self.read().bytes();
-            if !self.signals.merges_nothing() {
+            if !self.signals.stays_idle() {
                 return false;
             }
-            if self.read().bytes() <= before + much {
+            if self.read().bytes() <= before + threshold {
                 return true;
             }
         }
@@ -644,36 +641,36 @@ impl Store {
     /// Rebuilds damaged tables, unless another thread has just done that.
     fn rebuild_damaged(&self) -> Result<(), Error> {
         let _alone = self.merging.write().unwrap_or_else(PoisonError::into_inner);
-        if self.place().generation.damaged.load(Relaxed) { self.rebuild() } else { Ok(()) }
+        if self.open_tree().generation.damaged.load(Relaxed) { self.rebuild() } else { Ok(()) }
     }
 
     /// Runs one compaction and publishes it. Returns whether there was one.
-    fn compact(&self, place: &Arc<Place>, step: Compaction) -> Result<bool, Error> {
+    fn compact(&self, current: &Arc<OpenTree>, step: Compaction) -> Result<bool, Error> {
         let _shared = self.merging.read().unwrap_or_else(PoisonError::into_inner);
-        if !Arc::ptr_eq(place, &self.place()) || !step(&place.tree)? {
+        if !Arc::ptr_eq(current, &self.open_tree()) || !step(&current.tree)? {
             return Ok(false);
         }
-        self.publish(place, |buffer, version| buffer.version = version);
+        self.publish(current, |buffer, version| buffer.version = version);
         Ok(true)
     }
 
-    /// Merges tables until there is no need any more, or other threads have the levels that need it.
+    /// Compacts until nothing is due, or other threads hold the levels that are.
     fn merge(&self, step: Compaction) {
         let remove_leftovers = || {
             // Another thread's unfinished tables would look the same.
             if let Ok(_alone) = self.merging.try_write() {
                 let _no_flush = lock(&self.writing);
-                self.place().tree.remove_leftovers();
+                self.open_tree().tree.remove_leftovers();
             }
         };
         let mut intervals = 1;
         loop {
             remove_leftovers();
-            let place = self.place();
+            let current = self.open_tree();
             // A reader may notice the same damage while tables are merged.
-            let is_known = place.generation.damaged.load(Relaxed);
+            let is_known = current.generation.damaged.load(Relaxed);
             let merged =
-                if is_known { self.rebuild_damaged().map(|()| true) } else { self.compact(&place, step) };
+                if is_known { self.rebuild_damaged().map(|()| true) } else { self.compact(&current, step) };
             let is_full = matches!(merged, Err(Error::Full { .. }));
             if !self.cannot_merge.swap(is_full, Relaxed) && is_full {
                 tracing::warn!("no room to merge tables of the graph store; next: enlarge the disk");
@@ -682,11 +679,11 @@ impl Store {
                 Ok(false) => return,
                 Ok(true) => {
                     self.counters.merges.fetch_add(1, Relaxed);
-                    self.tell();
+                    self.notify_progress();
                     intervals = 1;
                 }
-                Err(Error::Damaged { .. }) if !is_known => place.generation.damaged.store(true, Relaxed),
-                Err(error) if error.passes() => {
+                Err(Error::Damaged { .. }) if !is_known => current.generation.damaged.store(true, Relaxed),
+                Err(error) if error.is_transient() => {
                     for _ in 0..intervals {
                         remove_leftovers();
                         if !self.signals.pause() {
@@ -698,7 +695,7 @@ impl Store {
                 Err(error) => {
                     tracing::error!("tables of the graph store cannot be merged any more: {error}");
                     self.write().failed = Some(error);
-                    self.tell();
+                    self.notify_progress();
                     return;
                 }
             }

@@ -1,4 +1,4 @@
-//! Tables written anew, beside those that are there: from another store, or from what can be read of damaged ones.
+//! Builds a new generation of tables, by importing another store or by salvaging damaged tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
 use kotoba_base::InsertAll as _;
 
 use super::{
-    Error, GroupKey, Place, Space, Store, TablesOptions,
+    Error, GroupKey, OpenTree, Space, Store, TablesOptions,
     generation::{self, Generation, Generations},
     lock, own,
     tree::Tree,
@@ -22,7 +22,7 @@ fn failed(error: io::Error) -> Error {
     Error::of_io("write", &error)
 }
 
-/// Writes a generation of tables. `write` fills it and says where each group is, and which space is free.
+/// Writes a generation of tables. `write` fills it, and returns each group's space and the next free one.
 fn write(
     generations: &Generations,
     number: u64,
@@ -35,7 +35,7 @@ fn write(
         let groups = groups.into_iter().map(|(group, space)| own::group(group, space));
         tree.write(once(own::header(next)).chain(groups).map(|(key, value)| (key, Some(value))))
     });
-    // It may have taken all the room that there was.
+    // A failed attempt may have filled the disk.
     written.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
     generations.finish(number).map_err(failed)
 }
@@ -43,16 +43,15 @@ fn write(
 /// Whether there is a store in a directory.
 ///
 /// # Errors
-/// Where that cannot be told.
+/// If that cannot be determined.
 pub(crate) fn exists(directory: &Path) -> Result<bool, Error> {
     generation::any(directory).map_err(failed)
 }
 
-/// Fills the directory of a store that does not exist yet with rows, which come in order of their keys. Whatever happens
-/// on the way, the directory then has all of them or no store.
+/// Creates a store from rows given in key order. After any failure or crash, the directory has all of them or no store.
 ///
 /// # Errors
-/// Where the disk fails or has no room, or the rows end with an error.
+/// If the disk fails or is full, or the rows end with an error.
 pub(crate) fn import<V: AsRef<[u8]>, E: From<Error>>(
     directory: &Path,
     options: &TablesOptions,
@@ -85,14 +84,14 @@ pub(crate) fn import<V: AsRef<[u8]>, E: From<Error>>(
 }
 
 impl Store {
-    /// Opens a generation that has its name. The next start would take it, so nothing may be written to the old one any
-    /// more: the store waits for it, or fails.
-    fn open_written(&self, generation: &Arc<Generation>) -> Result<Place, Error> {
+    /// Opens a generation that was renamed into place. A restart would use it, so nothing more may be written to the old one: the
+    /// store retries until it opens, or fails.
+    fn open_written(&self, generation: &Arc<Generation>) -> Result<OpenTree, Error> {
         loop {
             let synced = self.generations.sync().map_err(failed);
-            match synced.and_then(|()| Place::open(generation, &self.options)) {
-                Ok(place) => return Ok(place),
-                Err(error) if error.passes() && self.signals.pause() => {}
+            match synced.and_then(|()| OpenTree::open(generation, &self.options)) {
+                Ok(current) => return Ok(current),
+                Err(error) if error.is_transient() && self.signals.pause() => {}
                 Err(error) => {
                     let error = Error::Io { action: "open new tables", cause: error.to_string() };
                     self.write().failed = Some(error.clone());
@@ -102,11 +101,10 @@ impl Store {
         }
     }
 
-    /// Writes all groups that can be read whole to tables of their own, in the place of those that are there. The others
-    /// are lost.
+    /// Copies all fully readable groups into a new generation, which replaces the current one. The other groups are lost.
     pub(super) fn rebuild(&self) -> Result<(), Error> {
         let _alone = lock(&self.writing);
-        let old = self.place();
+        let old = self.open_tree();
         let (named, version) = {
             let buffer = self.read();
             (buffer.named.clone(), Arc::clone(&buffer.version))
@@ -147,11 +145,11 @@ impl Store {
                 next,
             ))
         })?);
-        let place = Arc::new(self.open_written(&generation)?);
-        place.tree.keep_only(named.values().copied().insert_all());
-        *self.place.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&place);
+        let current = Arc::new(self.open_written(&generation)?);
+        current.tree.keep_only(named.values().copied().insert_all());
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&current);
         old.generation.retire();
-        self.publish(&place, |buffer, version| {
+        self.publish(&current, |buffer, version| {
             buffer.lose(&lost);
             buffer.version = version;
         });

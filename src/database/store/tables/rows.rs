@@ -1,7 +1,7 @@
-//! The changed rows of a group. A clone costs a pointer, and stays as it is.
+//! A group's memtables. A clone is an O(1) immutable snapshot.
 //!
-//! Keys with the same first byte share a memtable. It begins as a hash memtable, and is kept sorted once it is scanned, or changed while
-//! somebody has a clone. Most of a graph's tables, such as those of its history, are not scanned before their flush.
+//! Keys with the same first byte share a memtable. It begins as a hash memtable, and is kept sorted once it is scanned, or
+//! changed while a clone exists. Most of a graph's tables, such as those of its history, are not scanned before their flush.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::shared_map::SharedMap;
 /// The first byte of a key.
 type Prefix = Option<u8>;
 
-/// Their keys are without the group's name.
+/// A group's buffered rows, keyed without the group prefix.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
     /// In ascending order.
@@ -30,7 +30,7 @@ fn find(memtables: &[(Prefix, Memtable)], key: &[u8]) -> Result<usize, usize> {
 }
 
 impl Rows {
-    /// What they take of memory when they are sorted, which a hash memtable may come to at any moment.
+    /// The rows' memory cost when sorted, since a hash memtable may be converted at any time.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -42,7 +42,7 @@ impl Rows {
         }
     }
 
-    /// Those from `start`, which is included, to `end`, which is not; `None`: to the last.
+    /// The rows in `start..end`. An `end` of `None` means unbounded.
     pub(super) fn range<'r>(
         &'r self,
         start: &'r [u8],
@@ -65,20 +65,20 @@ impl Rows {
                 memtables.insert(place, (run[0].key.first().copied(), Memtable::Hashed(Arc::default())));
                 place
             });
-            let more = memtables[place].1.apply(run.iter().copied());
-            self.bytes = self.bytes.checked_add_signed(more).expect("a row costs what it did when it came");
+            let delta = memtables[place].1.apply(run.iter().copied());
+            self.bytes = self.bytes.checked_add_signed(delta).expect("the memory cost does not underflow");
         }
     }
 }
 
 impl Memtable {
-    /// Returns what the rows cost more.
+    /// Returns the change in memory cost.
     fn apply<'r>(&mut self, changes: impl Iterator<Item = Row<'r>>) -> isize {
-        let (mut changes, mut more) = (changes.peekable(), 0);
+        let (mut changes, mut delta) = (changes.peekable(), 0);
         if let Self::Hashed(shared) = self {
             if let Some(memtable) = Arc::get_mut(shared) {
                 while let Some(cost) = changes.peek().and_then(|row| memtable.change(*row)) {
-                    more += cost;
+                    delta += cost;
                     changes.next();
                 }
             }
@@ -87,9 +87,9 @@ impl Memtable {
             }
         }
         if let Self::Sorted(map) = self {
-            more += changes.map(|row| map.change(row)).sum::<isize>();
+            delta += changes.map(|row| map.change(row)).sum::<isize>();
         }
-        more
+        delta
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::tables::{hash_memtable::hash, row::Value};
 
-    type Twin = BTreeMap<Vec<u8>, (Option<Bytes>, bool)>;
+    type Model = BTreeMap<Vec<u8>, (Option<Bytes>, bool)>;
 
     fn row_of<'r>((key, (value, fresh)): (&'r Vec<u8>, &'r (Option<Bytes>, bool))) -> Row<'r> {
         Row { key, value: value.as_ref().map(Value::of), fresh: *fresh }
@@ -144,9 +144,9 @@ mod tests {
     }
 
     proptest! {
-        /// With short keys and long ones that begin alike, and values of equal and other lengths, small and large.
+        /// With short keys and long ones with a common prefix, and values of equal and other lengths, small and large.
         #[test]
-        fn they_are_an_ordered_map_whenever_they_are_first_looked_at(
+        fn rows_match_an_ordered_map_whenever_the_first_scan_happens(
             keys in 1_u16..400,
             unseen in 0_usize..600,
             steps in proptest::collection::vec((0_u16..400, any::<u16>()), 1..600),
@@ -156,31 +156,31 @@ mod tests {
                 1..4 => vec![id as u8],
                 _ => [&[(id % 5) as u8; 30][..30 * usize::from(id % 2)], &id.to_be_bytes()].concat(),
             };
-            let (mut rows, mut twin, mut clones) = (Rows::default(), Twin::new(), Vec::new());
+            let (mut rows, mut model, mut clones) = (Rows::default(), Model::new(), Vec::new());
             for (step, (id, number)) in steps.into_iter().enumerate() {
                 let key = key_of(id % keys);
-                prop_assert_eq!(rows.get(&key), twin.get_key_value(&key).map(row_of));
+                prop_assert_eq!(rows.get(&key), model.get_key_value(&key).map(row_of));
                 let times = [0, 1, 1, 1, 40, 257].get(usize::from(number % 7));
                 let value = times.map(|&times| Bytes::from(number.to_le_bytes().repeat(times)));
                 let fresh = number % 5 < 3;
                 rows.apply(&mut [row_of((&key, &(value.clone(), fresh)))]);
-                let fresh = twin.remove(&key).map_or(fresh, |(_, fresh)| fresh);
+                let fresh = model.remove(&key).map_or(fresh, |(_, fresh)| fresh);
                 if value.is_some() || !fresh {
-                    twin.insert(key, (value, fresh));
+                    model.insert(key, (value, fresh));
                 }
                 if step >= unseen && number % 11 == 0 {
-                    clones.push((rows.clone(), twin.clone()));
+                    clones.push((rows.clone(), model.clone()));
                 }
                 if step >= unseen && number % 13 == 0 {
                     let (start, end) = (key_of(id), key_of(number % 500));
-                    let theirs = twin.range(start.clone()..).filter(|(key, _)| **key < end);
+                    let theirs = model.range(start.clone()..).filter(|(key, _)| **key < end);
                     prop_assert!(rows.range(&start, Some(&end)).rev().eq(theirs.rev().map(row_of)));
                 }
             }
-            clones.push((rows, twin));
-            for (rows, twin) in clones {
-                prop_assert!(rows.range(&[], None).eq(twin.iter().map(row_of)));
-                prop_assert_eq!(rows.bytes(), twin.iter().map(|row| row_of(row).cost()).sum::<usize>());
+            clones.push((rows, model));
+            for (rows, model) in clones {
+                prop_assert!(rows.range(&[], None).eq(model.iter().map(row_of)));
+                prop_assert_eq!(rows.bytes(), model.iter().map(|row| row_of(row).cost()).sum::<usize>());
             }
         }
     }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_come_and_go_take_no_room_and_no_order() {
+    fn short_lived_rows_take_no_space_and_stay_unsorted() {
         let (mut rows, value) = (Rows::default(), Bytes::from(vec![7; 100]));
         for id in 0..100_000_u32 {
             put(&mut rows, b"applied", Some(&value.slice(..33)));

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use super::{Error, Place, Store, lock};
+use super::{Error, OpenTree, Store, lock};
 
 /// A scrub in progress.
 #[derive(Debug)]
@@ -18,8 +18,8 @@ pub(super) struct Scrub {
 enum Stage {
     /// The deletions are in the batches up to this one.
     Flushing(u64),
-    /// These tables have to complete so many full compactions.
-    Compacting(Weak<Place>, u64),
+    /// This tree's count of full compactions must reach this value.
+    Compacting(Weak<OpenTree>, u64),
     /// Readers may still hold these files.
     Deleting(Vec<PathBuf>),
 }
@@ -31,27 +31,27 @@ impl Store {
             let buffer = self.read();
             buffer.failed.clone().map_or(Ok((buffer.committed, buffer.durable)), Err)?
         };
-        let (mut scrub, place) = (lock(&self.scrub), self.place());
+        let (mut scrub, current) = (lock(&self.scrub), self.open_tree());
         scrub.take_if(|scrub| scrub.request != request);
         let stage = &mut scrub.get_or_insert(Scrub { request, stage: Stage::Flushing(committed) }).stage;
         match stage {
-            Stage::Flushing(batch) if durable < *batch => self.order_flush(),
-            Stage::Compacting(own, awaited) if own.as_ptr() == Arc::as_ptr(&place) => {
+            Stage::Flushing(batch) if durable < *batch => self.request_flush(),
+            Stage::Compacting(own, awaited) if own.as_ptr() == Arc::as_ptr(&current) => {
                 // A compaction that failed before may have left old rows behind.
-                if place.tree.full_compactions() >= *awaited
+                if current.tree.full_compactions() >= *awaited
                     && let (Ok(_no_merge), Ok(_no_flush)) =
                         (self.merging.try_write(), self.writing.try_lock())
-                    && place.tree.remove_leftovers()
+                    && current.tree.remove_leftovers()
                 {
                     let failed = |error| Error::of_io("list tables", &error);
-                    let mut obsolete = self.generations.others(&place.generation).map_err(failed)?;
-                    obsolete.extend(place.tree.obsolete_files());
+                    let mut obsolete = self.generations.others(&current.generation).map_err(failed)?;
+                    obsolete.extend(current.tree.obsolete_files());
                     *stage = Stage::Deleting(obsolete);
                 }
             }
             // Damaged tables were rebuilt meanwhile.
             Stage::Flushing(_) | Stage::Compacting(..) => {
-                *stage = Stage::Compacting(Arc::downgrade(&place), place.tree.request_full_compaction());
+                *stage = Stage::Compacting(Arc::downgrade(&current), current.tree.request_full_compaction());
                 self.signals.order(|orders| orders.merge = true);
             }
             Stage::Deleting(files) => files.retain(|file| file.exists()),

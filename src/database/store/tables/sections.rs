@@ -1,7 +1,7 @@
-//! The list of its sections, with which a table ends.
+//! Validates the section count in the table of contents at the end of each table file.
 //!
-//! The library takes memory for as many as the list claims before it looks at the checksum. One flipped bit there would
-//! end the process at every start.
+//! `lsm-tree` allocates memory for the claimed number of sections before it verifies the checksum. One flipped bit there would
+//! abort the process at every start.
 
 use std::{
     fs::{self, File},
@@ -11,15 +11,15 @@ use std::{
 
 use lsm_tree::file::TABLES_FOLDER;
 
-/// Before the count.
+/// The magic number that precedes the count.
 const MAGIC: [u8; 4] = *b"TOC!";
 /// A table has a handful.
 const SECTIONS_MAX: u32 = 1 << 10;
 
-/// Refuses a directory of tables of which one claims too many. All other damage the library notices.
+/// Checks that no table claims too many sections. `lsm-tree` detects all other damage.
 ///
 /// # Errors
-/// Where one does, or the system refuses.
+/// If a table does, or a file operation fails.
 pub(super) fn check(directory: &Path) -> io::Result<()> {
     let tables = directory.join(TABLES_FOLDER);
     if !fs::exists(&tables)? {
@@ -36,7 +36,7 @@ pub(super) fn check(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Zero where there is no list, as in a table that was never finished.
+/// The claimed number of sections, or zero without a table of contents, as in an unfinished table.
 fn claimed(table: &mut File) -> io::Result<u32> {
     let length = table.metadata()?.len();
     let mut word_at = |place| {
@@ -44,7 +44,7 @@ fn claimed(table: &mut File) -> io::Result<u32> {
         table.seek(SeekFrom::Start(place))?;
         table.read_exact(&mut word).map(|()| word)
     };
-    // The last bytes are the list's place and its length.
+    // The last 16 bytes are the offset and length of the table of contents.
     let Some(end) = length.checked_sub(16) else { return Ok(0) };
     let place = u64::from_le_bytes(word_at(end)?);
     if place > end {

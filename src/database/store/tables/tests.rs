@@ -12,9 +12,9 @@ fn damage_that_a_reader_notices_during_a_merge_does_not_stop_the_store() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     let change = Row { key: &[0, 0, 0, 1, 1], value: Some(Value::Small(b"x")), fresh: true };
-    tables.commit(once(change)).expect("it is sound");
+    tables.commit(once(change)).expect("the store is healthy");
     tables.persist().expect("there is room");
-    FOUND_DAMAGED.set(Some(Arc::clone(&tables.store.place().generation)));
+    FOUND_DAMAGED.set(Some(Arc::clone(&tables.store.open_tree().generation)));
     tables.store.merge(|_| match FOUND_DAMAGED.take() {
         Some(generation) => {
             generation.damaged.store(true, Relaxed);
@@ -23,7 +23,7 @@ fn damage_that_a_reader_notices_during_a_merge_does_not_stop_the_store() {
         None => Ok(false),
     });
     assert!(tables.progress().is_ok(), "it copied what can be read, and goes on");
-    let view = tables.store.place().version();
+    let view = tables.store.open_tree().version();
     assert!(view.range(vec![0, 0, 0, 1], None).next().is_some_and(|row| row.is_ok()), "the row is there");
 }
 
@@ -47,13 +47,13 @@ fn flush(tables: &Tables, rows: &Map, removed: &Map) {
     let changes: Vec<_> = rows.chain(removed.keys().map(|key| (key, None))).collect();
     let changes =
         changes.iter().map(|(key, value)| Row { key, value: value.as_ref().map(Value::of), fresh: false });
-    tables.commit(changes).expect("it is sound");
+    tables.commit(changes).expect("the store is healthy");
     tables.persist().expect("there is room");
 }
 
-fn scan(tables: &Tables, stretch: &Stretch<'_>) -> Result<Found, Error> {
+fn scan(tables: &Tables, range: &ScanRange<'_>) -> Result<Found, Error> {
     let mut rows = Vec::new();
-    tables.view().scan(stretch, &mut |key, value| {
+    tables.view().scan(range, &mut |key, value| {
         rows.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
     })?;
@@ -77,7 +77,7 @@ fn a_look_up_reads_a_few_blocks_however_large_the_tables_are() {
         for (first, is_there) in [(0, true), (10 * ROWS, false)] {
             let before = bytes_read();
             for number in first..first + LOOK_UPS {
-                assert_eq!(tables.get(&scattered(number)).expect("it is sound").is_some(), is_there);
+                assert_eq!(tables.get(&scattered(number)).expect("the store is healthy").is_some(), is_there);
             }
             let bytes = (bytes_read() - before) / LOOK_UPS;
             assert!(bytes <= 20 << 10, "{bytes} bytes a look-up in {which} tables; found: {is_there}");
@@ -85,7 +85,7 @@ fn a_look_up_reads_a_few_blocks_however_large_the_tables_are() {
     };
     flush(&tables, &numbered(0..ROWS), &Map::new());
     look_up("flushed");
-    // So that the first one lies behind the newest tables.
+    // This moves the first table out of level 0.
     tables.wait_for_merges();
     for first in [ROWS, 2 * ROWS] {
         flush(&tables, &numbered(first..first + ROWS / 4), &Map::new());
@@ -96,9 +96,9 @@ fn a_look_up_reads_a_few_blocks_however_large_the_tables_are() {
     look_up("merged");
 }
 
-/// A piece of an index leads to some four hundred of these rows, and one of a filter to three thousand.
+/// An index partition covers about 400 of these rows, and a filter partition about 3,000.
 #[test]
-fn reads_find_the_rows_on_both_sides_of_where_an_index_or_a_filter_is_cut() {
+fn reads_find_rows_across_index_and_filter_partitions() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     let (mut all, later, removed) =
@@ -110,22 +110,22 @@ fn reads_find_the_rows_on_both_sides_of_where_an_index_or_a_filter_is_cut() {
     all.retain(|key, _| !removed.contains_key(key));
     for three in keys.windows(3) {
         let (start, end) = (&three[0], &three[2]);
-        assert_eq!(tables.get(start).expect("it is sound").as_deref(), all.get(start).map(Vec::as_slice));
+        assert_eq!(tables.get(start).expect("the store is healthy").as_deref(), all.get(start).map(Vec::as_slice));
         for descending in [false, true] {
-            let stretch = Stretch { start, end: Some(end), descending };
-            let mut found = scan(&tables, &stretch).expect("it is sound");
+            let range = ScanRange { start, end: Some(end), descending };
+            let mut found = scan(&tables, &range).expect("the store is healthy");
             if descending {
                 found.reverse();
             }
             assert!(found.iter().map(|(key, value)| (key, value)).eq(all.range(start.clone()..end.clone())));
         }
     }
-    let everything = Stretch { start: &[], end: None, descending: true };
-    assert!(scan(&tables, &everything).expect("it is sound").into_iter().eq(all.into_iter().rev()));
+    let everything = ScanRange { start: &[], end: None, descending: true };
+    assert!(scan(&tables, &everything).expect("the store is healthy").into_iter().eq(all.into_iter().rev()));
 }
 
-/// Writes the tables of a store anew, each with its index and its filter in one piece, as earlier versions did.
-fn make_whole(directory: &Path) {
+/// Rewrites a store's tables with unpartitioned indexes and filters, as earlier versions wrote them.
+fn rewrite_unpartitioned(directory: &Path) {
     use lsm_tree::{AbstractTree, Config, SeqNo, SequenceNumberCounter, config::PartitioningPolicy};
     let sequence = SequenceNumberCounter::new(100);
     let tree = Config::new(directory.join("1"), sequence.clone(), sequence)
@@ -134,7 +134,7 @@ fn make_whole(directory: &Path) {
         .data_block_compression_policy(lsm_tree::config::CompressionPolicy::all(
             lsm_tree::CompressionType::Lz4,
         ));
-    tree.open().and_then(|tree| tree.major_compact(u64::MAX, SeqNo::MAX)).expect("it is sound");
+    tree.open().and_then(|tree| tree.major_compact(u64::MAX, SeqNo::MAX)).expect("the store is healthy");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -147,9 +147,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Reads all that a damaged store has. Each group is whole or says that it is damaged, and the store goes on. Returns how
-/// many are whole.
-fn whole_groups(tables: &Tables, all: &Map) -> usize {
+/// Reads a damaged store. Each group must be intact or report damage, and the store must keep working. Returns the number of
+/// intact groups.
+fn intact_groups(tables: &Tables, all: &Map) -> usize {
     let whole = || {
         let is_whole = |group: &u8| {
             let (start, end) = (vec![0, 0, 0, *group], vec![0, 0, 0, *group + 1]);
@@ -157,8 +157,8 @@ fn whole_groups(tables: &Tables, all: &Map) -> usize {
             let read = rows.clone().step_by(40).try_for_each(|(key, value)| {
                 tables.get(key).map(|found| assert_eq!(found.as_deref(), Some(&value[..])))
             });
-            let stretch = Stretch { start: &start, end: Some(&end), descending: false };
-            match read.and(scan(tables, &stretch)) {
+            let range = ScanRange { start: &start, end: Some(&end), descending: false };
+            match read.and(scan(tables, &range)) {
                 Ok(found) => assert!(found.iter().map(|(key, value)| (key, value)).eq(rows)),
                 Err(Error::Damaged { .. }) => return false,
                 Err(other) => panic!("{other}"),
@@ -173,7 +173,7 @@ fn whole_groups(tables: &Tables, all: &Map) -> usize {
     let new = Map::from([(vec![0, 0, 0, 9], vec![1])]);
     flush(tables, &new, &Map::new());
     let after = whole();
-    assert!(after >= before, "mending has cost a group");
+    assert!(after >= before, "the rebuild lost a readable group");
     after
 }
 
@@ -181,21 +181,21 @@ fn whole_groups(tables: &Tables, all: &Map) -> usize {
 #[expect(clippy::disallowed_methods, reason = "a store that hangs must not take the test with it")]
 fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
     let all = numbered(0..600);
-    for is_in_pieces in [true, false] {
+    for is_partitioned in [true, false] {
         let sound = tempfile::tempdir().expect("a temporary directory");
         let tables = Tables::open(sound.path(), &TablesOptions::default()).expect("a new directory");
         flush(&tables, &all, &Map::new());
         tables.wait_for_merges();
         drop(tables);
-        if !is_in_pieces {
-            make_whole(sound.path());
+        if !is_partitioned {
+            rewrite_unpartitioned(sound.path());
         }
         let names = fs::read_dir(sound.path().join("1/tables")).expect("there are tables");
         let names: Vec<_> = names.map(|entry| entry.expect("it can be read").file_name()).collect();
         let [name] = &names[..] else { panic!("{names:?}") };
         let name = Path::new("1/tables").join(name);
         let bytes = fs::read(sound.path().join(&name)).expect("it can be read");
-        // The index, the filter and what describes the table lie behind the rows.
+        // The index, the filter and the metadata follow the rows.
         let tail = bytes.len() - 5_000;
         let places = (0..tail)
             .step_by(tail / 8)
@@ -209,7 +209,7 @@ fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
         let cut = [0, tail].map(|length| (format!("cut to {length} bytes"), bytes[..length].to_vec()));
         let mut outcomes = BTreeSet::new();
         for (what, bytes) in flipped.chain(cut) {
-            // Where the store opens before, it has read nothing yet but what says where things are.
+            // A store that is opened before the damage has read only its metadata.
             for is_open in [false, true] {
                 let directory = tempfile::tempdir().expect("a temporary directory");
                 copy(sound.path(), directory.path());
@@ -223,7 +223,7 @@ fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
                     let whole = match Tables::open(directory.path(), &options) {
                         Ok(tables) => {
                             is_open.then(damage);
-                            Some(whole_groups(&tables, &all))
+                            Some(intact_groups(&tables, &all))
                         }
                         Err(Error::Damaged { .. }) => None,
                         Err(other) => panic!("{other}"),
@@ -231,7 +231,7 @@ fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
                     tell.send(whole)
                 });
                 let outcome = told.recv_timeout(Duration::from_secs(60));
-                let case = format!("{what}; in pieces: {is_in_pieces}, open: {is_open}");
+                let case = format!("{what}; in pieces: {is_partitioned}, open: {is_open}");
                 outcomes.insert(outcome.unwrap_or_else(|error| panic!("{case}: {error}")));
             }
         }
@@ -240,7 +240,7 @@ fn damage_anywhere_in_a_table_is_never_a_wrong_row_and_never_stops_the_store() {
     }
 }
 
-/// Three tables that are worth merging, and nobody who does it.
+/// A tree with three tables that are worth compacting, and no compaction thread.
 fn unmerged(directory: &Path) -> (Tree, Arc<Generation>) {
     let generation = Generations::lock(directory).and_then(|all| all.latest()).expect("a new directory");
     let tree = Tree::open(&generation.path, &TablesOptions::default()).expect("a new directory");
@@ -267,20 +267,20 @@ fn a_store_that_closes_does_not_wait_for_a_merge() {
 }
 
 #[test]
-fn a_store_that_closes_does_not_wait_until_damaged_tables_are_written_anew() {
+fn a_store_that_closes_does_not_wait_for_a_rebuild() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let open = || Tables::open(directory.path(), &TablesOptions::default()).expect("it is sound");
+    let open = || Tables::open(directory.path(), &TablesOptions::default()).expect("the store is healthy");
     let (tables, all) = (open(), numbered(0..300));
     flush(&tables, &all, &Map::new());
-    tables.store.place().tree.stop_merging();
+    tables.store.open_tree().tree.stop_merging();
     assert_eq!(tables.store.rebuild(), Err(Error::Busy { action: "go on" }));
     drop(tables);
     assert!(!directory.path().join("2").exists() && !directory.path().join("2.new").exists());
-    assert_eq!(whole_groups(&open(), &all), 4);
+    assert_eq!(intact_groups(&open(), &all), 4);
 }
 
 #[test]
-fn only_tables_that_nobody_can_need_are_left_over() {
+fn only_orphaned_tables_are_removed() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (tree, generation) = unmerged(directory.path());
     let (reader, current) = (tree.version(&generation), generation.path.join("current"));
@@ -322,7 +322,7 @@ fn no_damage_to_the_list_of_tables_goes_unnoticed() {
     assert_eq!(open(), Ok(3), "the attempts have removed nothing");
 }
 
-/// Counts and lengths that are believed before their checksum is must not cost all memory.
+/// A count or length that is used before its checksum is verified must not exhaust memory.
 #[test]
 fn no_flipped_bit_at_the_end_of_a_table_ends_the_process() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -331,7 +331,7 @@ fn no_flipped_bit_at_the_end_of_a_table_ends_the_process() {
     let table = table.expect("there are three").expect("it can be read").path();
     let sound = fs::read(&table).expect("it is there");
     let list = sound.windows(4).rposition(|magic| magic == b"TOC!").expect("it has a list of sections");
-    // Nobody reads the last eight.
+    // The last eight bytes are never read.
     for (place, bit) in (list..sound.len() - 8).flat_map(|place| [(place, 1), (place, 128)]) {
         let mut bytes = sound.clone();
         bytes[place] ^= bit;
@@ -340,19 +340,19 @@ fn no_flipped_bit_at_the_end_of_a_table_ends_the_process() {
         assert!(matches!(opened, Err(Error::Damaged { .. })), "{}, {bit}: {opened:?}", place - list);
     }
     fs::write(&table, sound).expect("there is room");
-    // The library passes over such names.
+    // The library ignores such names.
     fs::create_dir(path.join("tables/._1")).expect("there is room");
     assert_eq!(Tree::open(&path, &TablesOptions::default()).map(|tree| tree.newest_runs()), Ok(3));
 }
 
 #[test]
-fn a_group_that_has_begun_anew_is_not_lost_with_its_old_rows() {
+fn a_recreated_group_is_not_lost_with_its_old_rows() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let tables = Tables::open(directory.path(), &TablesOptions::default()).expect("a new directory");
     flush(&tables, &numbered(0..2), &Map::new());
     tables.end_group(&[0, 0, 0, 0]);
     let change = Row { key: &scattered(4), value: Some(Value::Small(b"x")), fresh: true };
-    tables.commit(once(change)).expect("it is sound");
+    tables.commit(once(change)).expect("the store is healthy");
     tables.store.write().lose(&[0, 1].map(|number| GroupKey::of(&scattered(number))).into());
     assert_eq!(tables.get(change.key), Ok(change.value.map(Value::to_bytes)));
     assert_eq!(tables.get(&scattered(1)), Err(Error::lost()));

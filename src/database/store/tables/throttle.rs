@@ -1,17 +1,17 @@
 //! Compaction throttling.
 //!
-//! Replicas get the same rows, so they all compact at the same moment. With few CPUs that would take most of them from
-//! the clients. So a compaction that had to wait for a CPU pauses: the larger its backlog, the shorter.
+//! Replicas receive the same rows, so they all compact at the same time. With few CPUs that would starve the clients. So a
+//! compaction that had to wait for a CPU pauses, and the pause shrinks as its backlog grows.
 
 use std::{fs, time::Duration};
 
 /// Rows between two pauses: some milliseconds, longer than a scheduler lets a thread run while others wait.
-const STRETCH_ROWS: u32 = 8192;
-/// A pause is at most so many times the work before it …
-const REST_MAX: u32 = 10;
+const ROWS_PER_PAUSE: u32 = 8192;
+/// A pause is at most this many times the work before it …
+const PAUSE_RATIO_MAX: u32 = 10;
 /// … and at most this, which a store that closes waits for.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// With so many tables beyond those that start a compaction there is no pause.
+/// With this many tables beyond those that start a compaction there is no pause.
 pub(super) const OVERDUE_MAX: u32 = 32;
 
 /// Pauses a compaction, by the CPU time that it has used and waited for since its last pause.
@@ -22,10 +22,10 @@ pub(super) struct CompactionThrottle {
 }
 
 impl CompactionThrottle {
-    /// Counts a row, and pauses where that is due.
+    /// Counts a row, and pauses if that is due.
     #[expect(clippy::disallowed_methods, reason = "time decides when a merge ends, not what it writes")]
     pub(super) fn step(&mut self, overdue: impl FnOnce() -> u32) {
-        self.rows = (self.rows + 1) % STRETCH_ROWS;
+        self.rows = (self.rows + 1) % ROWS_PER_PAUSE;
         if self.rows == 0
             && let Some(now) = Times::of_this_thread()
             && let Some(before) = self.before.replace(now)
@@ -44,7 +44,7 @@ struct Times {
 }
 
 impl Times {
-    /// Only Linux tells.
+    /// Only Linux reports these times.
     fn of_this_thread() -> Option<Self> {
         let text = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
         let mut times = text.split(' ').map_while(|number| number.parse().ok()).map(Duration::from_nanos);
@@ -57,7 +57,7 @@ fn pause(worked: Duration, waited: Duration, overdue: u32) -> Duration {
     if waited < worked / 8 {
         return Duration::ZERO;
     }
-    (worked * REST_MAX).saturating_sub(waited).min(PAUSE_MAX) * OVERDUE_MAX.saturating_sub(overdue)
+    (worked * PAUSE_RATIO_MAX).saturating_sub(waited).min(PAUSE_MAX) * OVERDUE_MAX.saturating_sub(overdue)
         / OVERDUE_MAX
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_merge_rests_only_while_it_is_in_the_way_and_in_time() {
+    fn a_compaction_pauses_only_under_cpu_contention_and_without_a_backlog() {
         let pause = |worked, waited, overdue| {
             pause(Duration::from_millis(worked), Duration::from_millis(waited), overdue).as_millis()
         };

@@ -1,9 +1,8 @@
 //! The tables on disk: `lsm-tree`, without its memtables.
 //!
-//! Rows come here sorted, by one ingestion a flush, which becomes visible by one atomic change of the manifest. The
-//! library holds its own lock while it flushes files, so nobody reads through it: whoever writes or merges publishes
-//! a [`Version`], which holds the tables it consists of. What a version needs of the library is hidden from its
-//! documentation, so the exact release is pinned in `Cargo.toml`.
+//! Each flush is one ingestion of sorted rows, which becomes visible by an atomic manifest update. The library holds its own lock
+//! while it syncs files, so reads bypass it: each flush or compaction publishes a [`Version`] that holds its tables. A version
+//! uses undocumented parts of the library, so `Cargo.toml` pins the exact release.
 
 use std::{
     collections::BTreeSet,
@@ -45,9 +44,9 @@ use super::{
     throttle::{CompactionThrottle, OVERDUE_MAX},
 };
 
-/// More than the library can write down in its manifest. Nothing may be added before a merge has made room.
+/// The library's manifest can record only a limited number of level-0 runs. At this many, flushes wait for a compaction.
 pub(super) const LEVEL_0_RUNS_MAX: usize = 128;
-/// A full compaction is due when one space has ended for so many living ones.
+/// A full compaction is due when there is one dropped space per this many live ones.
 const SPACES_PER_ENDED: usize = 4;
 /// Keys up to this length are looked up without an allocation.
 const SHORT_KEY_BYTES: usize = 128;
@@ -55,7 +54,7 @@ const SHORT_KEY_BYTES: usize = 128;
 const BLOCK_BYTES: u32 = 8 << 10;
 /// Table files that are kept open.
 const OPEN_FILES: usize = 128;
-/// One part in so many of the cache is for rows, and the rest for blocks.
+/// The row cache gets one part in this many of the cache, and blocks get the rest.
 const LOOKUP_SHARE: u64 = 8;
 const LOOKUP_BYTES_MAX: u64 = 64 << 20;
 
@@ -63,7 +62,7 @@ const LOOKUP_BYTES_MAX: u64 = 64 << 20;
 pub(super) struct Tree {
     tables: AnyTree,
     scheduler: Mutex<Scheduler>,
-    living: Arc<CompactionFilter>,
+    compaction_filter: Arc<CompactionFilter>,
     filters: TableFilters,
     /// More rows than a flush of the write buffer has. A bulk write gets no filter.
     filtered_rows_max: usize,
@@ -90,14 +89,14 @@ fn failed(action: &'static str) -> impl Fn(lsm_tree::Error) -> Error {
 }
 
 impl Tree {
-    /// Opens the tables of a directory; creates it where it does not exist.
+    /// Opens the tables of a directory, creating it if necessary.
     ///
     /// # Errors
-    /// Where it cannot be used or is damaged.
+    /// If it cannot be used or is damaged.
     pub(super) fn open(directory: &Path, options: &TablesOptions) -> Result<Self, Error> {
         let current = Current::new(directory);
-        let is_old = current.check().map_err(|error| Error::of_io("open", &error))?;
-        if is_old {
+        let exists = current.check().map_err(|error| Error::of_io("open", &error))?;
+        if exists {
             sections::check(directory).map_err(|error| Error::of_io("open", &error))?;
             // A killed process may not have flushed the name of its last manifest, and the log is purged by what is found here.
             std::fs::File::open(directory)
@@ -106,36 +105,37 @@ impl Tree {
         }
         let sequence = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
-        let living = Arc::new(CompactionFilter::default());
+        let compaction_filter = Arc::new(CompactionFilter::default());
         let bloom = BloomConstructionPolicy::BitsPerKey(options.bloom_bits_per_row);
         let lookup_bytes = (options.cache_bytes / LOOKUP_SHARE).min(LOOKUP_BYTES_MAX);
         let tables = Config::new(directory, sequence.clone(), visible.clone())
             .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes - lookup_bytes)))
             .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES))))
             .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(bloom)))
-            // In pieces of a block's size. A whole filter or index has megabytes: a look-up that misses the cache would read
-            // all of it, and the cache, which has four shards for each core, keeps nothing that is larger than a shard.
+            // Partition filters and indexes into blocks. A whole filter or index has megabytes: a look-up that misses the cache
+            // would read all of it, and the cache, which has four shards for each core, keeps nothing that is larger than a
+            // shard.
             .filter_block_partitioning_policy(PartitioningPolicy::all(true))
             .index_block_partitioning_policy(PartitioningPolicy::all(true))
             .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
             .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
-            .with_compaction_filter_factory(Some(Arc::clone(&living) as Arc<dyn Factory>))
+            .with_compaction_filter_factory(Some(Arc::clone(&compaction_filter) as Arc<dyn Factory>))
             .open()
             .map_err(|error| match error {
-                // It looked for the end of a table before the beginning of its file.
-                lsm_tree::Error::Io(cause) if is_old && cause.kind() == io::ErrorKind::InvalidInput => {
+                // The library sought a table's trailer before the start of its file.
+                lsm_tree::Error::Io(cause) if exists && cause.kind() == io::ErrorKind::InvalidInput => {
                     Error::Damaged { action: "open", cause: format!("a table is cut: {cause}") }
                 }
                 error => failed("open")(error),
             })?;
-        // What is written next must be newer than all there is.
+        // New writes need sequence numbers above all existing ones.
         let next = tables.get_highest_persisted_seqno().map_or(0, |highest| highest + 1);
         sequence.set(next);
         visible.set(next);
         Ok(Self {
             tables,
             scheduler: Mutex::default(),
-            living,
+            compaction_filter,
             filters: TableFilters::default(),
             filtered_rows_max: usize::try_from(options.write_buffer_bytes / 64).unwrap_or(usize::MAX),
             lookups: Arc::new(LookupCache::new(lookup_bytes as usize)),
@@ -146,26 +146,26 @@ impl Tree {
         })
     }
 
-    /// Takes back a change of the manifest that failed half-way.
-    fn settle(&self) -> io::Result<()> {
-        let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
+    /// Rolls back a manifest update that failed halfway.
+    fn sync_manifest_pointer(&self) -> io::Result<()> {
+        let AnyTree::Standard(tree) = &self.tables else { unreachable!("key-value separation is off") };
         let (seen, manifest) = (self.visible.get(), tree.current_version().id());
-        let _nobody_else = tree.get_version_history_lock();
-        // Otherwise another one has just been written whole.
-        if self.visible.get() == seen { self.current.settle(manifest) } else { Ok(()) }
+        let _exclusive = tree.get_version_history_lock();
+        // Otherwise a newer manifest has just been written completely.
+        if self.visible.get() == seen { self.current.sync_manifest_pointer(manifest) } else { Ok(()) }
     }
 
-    /// What is on disk now, in this generation.
+    /// The current version of the tables.
     pub(super) fn version(&self, generation: &Arc<Generation>) -> Version {
-        let AnyTree::Standard(tree) = &self.tables else { unreachable!("no values are kept apart") };
+        let AnyTree::Standard(tree) = &self.tables else { unreachable!("key-value separation is off") };
         let tables = tree.current_version();
-        self.leftovers.spare(tables.iter_tables().map(lsm_tree::Table::id));
+        self.leftovers.protect(tables.iter_tables().map(lsm_tree::Table::id));
         let newest = tables.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).insert_all();
         self.filters.retain(&newest);
         let overdue = newest.len().saturating_sub(LEVEL_0_TABLES);
-        self.living.urge.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
+        self.compaction_filter.control.overdue.store(overdue.try_into().unwrap_or(u32::MAX), Relaxed);
         if generation.damaged.load(Relaxed) {
-            self.hurry();
+            self.unthrottle();
         }
         let runs = tables.iter_levels().flat_map(|level| level.iter());
         let runs = Vec::from_iter(
@@ -203,11 +203,10 @@ impl Tree {
         }
     }
 
-    /// Writes rows, which come in order of their keys, durably and all at once. `None` removes a row.
+    /// Writes sorted rows atomically and durably. `None` writes a tombstone.
     ///
     /// # Errors
-    /// Where the disk fails or has no room. Nothing has changed then, and the same may be tried again where the disk
-    /// has only no room.
+    /// If the disk fails or is full. Nothing has changed then, and after a full disk the write may be retried.
     pub(super) fn write<K: Into<UserKey>, V: Into<UserValue>>(
         &self,
         rows: impl Iterator<Item = (K, Option<V>)>,
@@ -226,11 +225,11 @@ impl Tree {
             }
             .map_err(failed("write"))?;
         }
-        self.settle().map_err(|error| Error::of_io("write", &error))?;
-        // At once, because a merge may be about to end. What fails there is tried again before the next change.
-        ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.settle()))?;
+        self.sync_manifest_pointer().map_err(|error| Error::of_io("write", &error))?;
+        // Roll back immediately, because a compaction may be about to finish. A failed rollback is retried before the next update.
+        ingestion.finish().map_err(failed("write")).inspect_err(|_| drop(self.sync_manifest_pointer()))?;
         if hashes.len() < self.filtered_rows_max {
-            // Merges only take tables away from there.
+            // Compactions only remove tables from level 0, so the new ones are this flush's.
             self.filters.insert(self.newest_tables().difference(&before).copied(), &hashes);
         }
         Ok(())
@@ -242,13 +241,13 @@ impl Tree {
         version.iter_levels().next().into_iter().flat_map(|level| level.list_ids()).insert_all()
     }
 
-    /// Says whose rows are still wanted: merges drop all others. Call it only when the disk says the same.
-    pub(super) fn keep_only(&self, living: BTreeSet<Space>) {
-        let mut spaces = lock(&self.living.spaces);
-        let ended = spaces.difference(&living).count() as u32;
-        *spaces = living;
-        // An ended space has no tombstones that would bring a full compaction about.
-        let ended = self.living.ended.fetch_add(ended, Relaxed) + ended;
+    /// Sets the live spaces. Compactions drop the rows of all others, so call it only once the disk agrees.
+    pub(super) fn keep_only(&self, live: BTreeSet<Space>) {
+        let mut spaces = lock(&self.compaction_filter.spaces);
+        let ended = spaces.difference(&live).count() as u32;
+        *spaces = live;
+        // A dropped space has no tombstones that would trigger a full compaction.
+        let ended = self.compaction_filter.ended.fetch_add(ended, Relaxed) + ended;
         if ended > 0 && ended as usize * SPACES_PER_ENDED >= spaces.len() {
             self.request_full_compaction();
         }
@@ -257,9 +256,9 @@ impl Tree {
     /// Runs the next compaction that is due. Returns whether there was one. `is_idle`: hardly anything is being written.
     ///
     /// # Errors
-    /// Where the disk fails, has no room, or a table is damaged. All rows are as they were.
+    /// If the disk fails, is full, or a table is damaged. All rows are as they were.
     pub(super) fn compact(&self, is_idle: bool) -> Result<bool, Error> {
-        self.settle().map_err(|error| Error::of_io("merge", &error))?;
+        self.sync_manifest_pointer().map_err(|error| Error::of_io("merge", &error))?;
         let step = {
             // The levels are read under the lock, so they include every step that has ended.
             let mut scheduler = lock(&self.scheduler);
@@ -270,7 +269,7 @@ impl Tree {
             Step::Move(level) => Arc::new(MoveDown(level, level + 1)),
             Step::Merge { from, into, .. } => Arc::new(PullDown(from, into)),
         };
-        // Old rows are of use to nobody: versions hold tables, not sequence numbers.
+        // Old versions of rows can all go, because a [`Version`] holds tables, not sequence numbers.
         let compacted = self.tables.compact(strategy, SeqNo::MAX);
         lock(&self.scheduler).end(step, compacted.is_ok());
         match compacted {
@@ -293,7 +292,7 @@ impl Tree {
 
     /// Returns the count of [`Self::full_compactions`] that includes the request.
     pub(super) fn request_full_compaction(&self) -> u64 {
-        self.living.ended.store(0, Relaxed);
+        self.compaction_filter.ended.store(0, Relaxed);
         lock(&self.scheduler).request_full()
     }
 
@@ -303,16 +302,16 @@ impl Tree {
 
     /// The files of tables that compactions have replaced. Some may be gone already.
     pub(super) fn obsolete_files(&self) -> Vec<PathBuf> {
-        let spared = self.leftovers.spared();
+        let protected = self.leftovers.protected();
         let current =
             self.tables.current_version().iter_tables().map(lsm_tree::Table::id).insert_all::<BTreeSet<_>>();
-        spared.into_iter().filter(|(id, _)| !current.contains(id)).map(|(_, path)| path).collect()
+        protected.into_iter().filter(|(id, _)| !current.contains(id)).map(|(_, path)| path).collect()
     }
 
-    /// Removes what flushes and merges left that failed. None may be under way. Returns whether that has succeeded.
+    /// Removes the files of failed flushes and compactions, and returns whether it succeeded. None may be running.
     pub(super) fn remove_leftovers(&self) -> bool {
-        self.leftovers.spare(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
-        let removed = self.settle().and_then(|()| self.leftovers.remove());
+        self.leftovers.protect(self.tables.current_version().iter_tables().map(lsm_tree::Table::id));
+        let removed = self.sync_manifest_pointer().and_then(|()| self.leftovers.remove());
         removed
             .inspect_err(|error| {
                 tracing::debug!("unfinished tables of the graph store stay for now: {error}");
@@ -320,21 +319,21 @@ impl Tree {
             .is_ok()
     }
 
-    /// Ends a merge that is under way, and all later ones. The tables stay as they were.
+    /// Aborts any running compaction and all later ones. The tables stay unchanged.
     pub(super) fn stop_merging(&self) {
-        self.living.urge.stop.store(true, Relaxed);
+        self.compaction_filter.control.stop.store(true, Relaxed);
     }
 
-    /// Somebody waits for the end of a merge: it does not rest until the next version.
-    pub(super) fn hurry(&self) {
-        self.living.urge.overdue.store(OVERDUE_MAX, Relaxed);
+    /// Disables compaction throttling until the next version, because a caller is waiting.
+    pub(super) fn unthrottle(&self) {
+        self.compaction_filter.control.overdue.store(OVERDUE_MAX, Relaxed);
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.living.urge.stop.load(Relaxed)
+        self.compaction_filter.control.stop.load(Relaxed)
     }
 
-    /// Runs of tables that a read has to look into before the sorted levels.
+    /// The number of level-0 runs, which a read checks before the sorted levels.
     pub(super) fn newest_runs(&self) -> usize {
         self.tables.l0_run_count()
     }
@@ -351,13 +350,13 @@ type RowsOnDisk = Box<dyn DoubleEndedIterator<Item = RowOnDisk>>;
 type Find = dyn Fn(&[u8]) -> lsm_tree::Result<Option<Bytes>> + Send + Sync;
 type Range = dyn Fn(Bounds) -> RowsOnDisk + Send + Sync;
 
-/// Tables as they were at one moment. Their files are kept until it is dropped.
+/// An immutable snapshot of the tables. Their files are kept until it is dropped.
 pub(super) struct Version {
     // The library's types for this cannot be named.
     find: Box<Find>,
     range: Box<Range>,
     pub(super) empty_ranges: EmptyRanges,
-    // Behind them: the directory may go when its tables are closed.
+    // Declared last, so that the tables are closed before the directory can be deleted.
     generation: Arc<Generation>,
 }
 
@@ -371,7 +370,7 @@ impl Version {
     /// The value of a key.
     ///
     /// # Errors
-    /// Where the disk fails or a table is damaged.
+    /// If the disk fails or a table is damaged.
     pub(super) fn get(&self, space: Space, rest: &[u8]) -> Result<Option<Bytes>, Error> {
         let found = match [0; SHORT_KEY_BYTES].get_mut(..size_of::<Space>() + rest.len()) {
             Some(key) => {
@@ -384,7 +383,7 @@ impl Version {
         found.map_err(failed("read")).inspect_err(|error| self.note(error))
     }
 
-    /// The rows from `start`, which is included, to `end`, which is not. Nothing follows an error.
+    /// The rows in `start..end`. Nothing follows an error.
     pub(super) fn range(
         &self,
         start: Vec<u8>,
@@ -392,7 +391,7 @@ impl Version {
     ) -> impl DoubleEndedIterator<Item = Result<(UserKey, UserValue), Error>> {
         let end = end.map_or(Bound::Unbounded, Bound::Excluded);
         let rows = (self.range)((Bound::Included(start), end));
-        // The library would go on behind a block that it cannot read, or try an index again for ever.
+        // The library would skip an unreadable block, or retry an index forever.
         UntilFailure(Some(rows)).map(|row| match row {
             Ok(row) => Ok((row.key.user_key, row.value)),
             Err(error) => Err(failed("read")(error)).inspect_err(|error| self.note(error)),
@@ -433,16 +432,16 @@ impl DoubleEndedIterator for UntilFailure {
 #[derive(Debug, Default)]
 struct CompactionFilter {
     spaces: Mutex<BTreeSet<Space>>,
-    /// Spaces that have ended since the last full compaction was requested.
+    /// Spaces dropped since the last full compaction was requested.
     ended: AtomicU32,
-    urge: Arc<Urge>,
+    control: Arc<CompactionControl>,
 }
 
-/// What a merge is told while it works.
+/// Signals to a running compaction.
 #[derive(Debug, Default)]
-struct Urge {
+struct CompactionControl {
     stop: AtomicBool,
-    /// Tables of the first level beyond those that start a merge.
+    /// Level-0 tables beyond the number that triggers a compaction.
     overdue: AtomicU32,
 }
 
@@ -456,7 +455,7 @@ impl Factory for CompactionFilter {
         Box::new(Filter {
             spaces,
             last: None,
-            urge: Arc::clone(&self.urge),
+            control: Arc::clone(&self.control),
             throttle: CompactionThrottle::default(),
         })
     }
@@ -464,26 +463,26 @@ impl Factory for CompactionFilter {
 
 struct Filter {
     spaces: BTreeSet<Space>,
-    /// The space of the last row, and whether it lives.
+    /// The space of the last row, and whether it is live.
     last: Option<(Space, bool)>,
-    urge: Arc<Urge>,
+    control: Arc<CompactionControl>,
     throttle: CompactionThrottle,
 }
 
 impl RowFilter for Filter {
     fn filter_item(&mut self, row: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
-        let Urge { stop, overdue } = &*self.urge;
+        let CompactionControl { stop, overdue } = &*self.control;
         self.throttle.step(|| overdue.load(Relaxed));
         if stop.load(Relaxed) {
             return Err(io::Error::other("the store is closed").into());
         }
         let space = Space::of(row.key());
-        let lives = match self.last {
-            Some((last, lives)) if last == space => lives,
+        let is_live = match self.last {
+            Some((last, is_live)) if last == space => is_live,
             _ => space == Space::OWN || self.spaces.contains(&space),
         };
-        self.last = Some((space, lives));
-        // Nobody looks into an ended space again, so older rows that show up there do no harm.
-        Ok(if lives { Verdict::Keep } else { Verdict::Destroy })
+        self.last = Some((space, is_live));
+        // A dropped space is never read again, so it is harmless if older rows resurface there.
+        Ok(if is_live { Verdict::Keep } else { Verdict::Destroy })
     }
 }

@@ -1,4 +1,4 @@
-//! The threads of a store, and how they are told to flush, to merge and to end.
+//! The background flush and compaction threads, and their signals.
 
 use std::{
     io,
@@ -13,7 +13,7 @@ use super::{Error, QUIET_INTERVAL, RETRY_INTERVAL, Store, lock};
 /// Concurrent compactions need disjoint levels, and the seven levels allow three.
 const USEFUL_THREADS_MAX: usize = 3;
 
-/// What the threads are to do.
+/// The requests to the background threads.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     pub(super) orders: Mutex<Orders>,
@@ -24,12 +24,12 @@ pub(super) struct Signals {
 pub(super) struct Orders {
     pub(super) flush: bool,
     pub(super) merge: bool,
-    /// Threads that merge.
+    /// The number of threads that are compacting.
     pub(super) merging: u32,
-    /// Counts the orders to merge that threads have taken.
+    /// Counts the compaction requests that threads have taken.
     taken: u64,
     stop: bool,
-    /// Threads that run.
+    /// The number of running threads.
     working: u32,
 }
 
@@ -39,15 +39,15 @@ impl Signals {
         self.ordered.notify_all();
     }
 
-    /// Waits for an order that `take` takes. Returns false where the threads are to end.
+    /// Waits for a request that `take` accepts. Returns false if the threads must exit.
     fn wait_for_order(&self, take: impl Fn(&mut Orders) -> bool) -> bool {
         let orders = lock(&self.orders);
         let none = |orders: &mut Orders| !orders.stop && !take(orders);
         !self.ordered.wait_while(orders, none).unwrap_or_else(PoisonError::into_inner).stop
     }
 
-    /// Returns false as soon as somebody orders a merge, and true where nobody does for some time.
-    pub(super) fn merges_nothing(&self) -> bool {
+    /// Returns true if no compaction is requested for [`QUIET_INTERVAL`], and false as soon as one is.
+    pub(super) fn stays_idle(&self) -> bool {
         let orders = lock(&self.orders);
         let taken = orders.taken;
         let none = |orders: &mut Orders| !orders.stop && !orders.merge && orders.taken == taken;
@@ -55,7 +55,7 @@ impl Signals {
         waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 
-    /// Lets time pass. Returns false where the threads are to end.
+    /// Sleeps for the retry interval. Returns false if the threads must exit.
     pub(super) fn pause(&self) -> bool {
         let orders = lock(&self.orders);
         let waited = self.ordered.wait_timeout_while(orders, RETRY_INTERVAL, |orders| !orders.stop);
@@ -63,7 +63,7 @@ impl Signals {
     }
 }
 
-/// The threads of a store. Dropping this ends them.
+/// The threads of a store. Dropping this stops them and waits for them.
 #[derive(Debug)]
 pub(super) struct Workers(Arc<Store>);
 
@@ -83,7 +83,7 @@ impl Workers {
                     take(&mut orders.merge)
                 };
                 while store.signals.wait_for_order(begin) {
-                    // Threads that wait for a quiet moment learn that there is none.
+                    // Wake the threads that wait for the store to become idle.
                     store.signals.ordered.notify_all();
                     store.merge(|tree| tree.compact(false));
                     store.signals.order(|orders| orders.merging -= 1);
@@ -99,13 +99,13 @@ impl Workers {
     fn begin(&self, name: &'static str, work: fn(&Store)) -> io::Result<()> {
         let signals = Arc::clone(&self.0.signals);
         signals.order(|orders| orders.working += 1);
-        let working = Working(signals);
+        let working = RunningGuard(signals);
         let store = Arc::clone(&self.0);
         let body = async move {
             {
-                // Whoever waits for the end of the thread may open the same files again.
+                // Drop the store first: the thread that waits for this one may reopen the same files.
                 let store = store;
-                let _failing = Failing(&store);
+                let _panic_guard = PanicGuard(&store);
                 work(&store);
             }
             drop(working);
@@ -118,30 +118,30 @@ impl Drop for Workers {
     fn drop(&mut self) {
         let signals = &self.0.signals;
         signals.order(|orders| orders.stop = true);
-        self.0.place().tree.stop_merging();
+        self.0.open_tree().tree.stop_merging();
         let orders = lock(&signals.orders);
         let _unused = signals.ordered.wait_while(orders, |orders| orders.working > 0);
     }
 }
 
-/// A thread of a store.
-struct Working(Arc<Signals>);
+/// Counts a thread as running until it is dropped.
+struct RunningGuard(Arc<Signals>);
 
-impl Drop for Working {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.0.order(|orders| orders.working -= 1);
     }
 }
 
-/// Tells those who wait for a thread that it panicked.
-struct Failing<'s>(&'s Store);
+/// Fails the store and wakes its waiters if the thread panics.
+struct PanicGuard<'s>(&'s Store);
 
-impl Drop for Failing<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let cause = "one of its threads panicked".to_owned();
             self.0.write().failed = Some(Error::Io { action: "write", cause });
-            self.0.tell();
+            self.0.notify_progress();
         }
     }
 }

@@ -1,5 +1,6 @@
-//! What instrumented code calls (`sim/instrument`). Each *site* is a condition, a comparison or a statement. It records which of its
-//! sides were reached, and one site at a time can be mutated. Without instrumentation nothing calls this.
+//! Hooks for branch coverage and mechanical mutation, called by instrumented code (`sim/instrument`). Each *site* is a condition,
+//! a comparison or a statement. It records which of its sides were reached, and one site at a time can be mutated. Without
+//! instrumentation nothing calls this.
 
 use core::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::vec::Vec;

@@ -1,27 +1,27 @@
-//! The system's monotonic clock, which the runtime's timers run by, and the time the machine slept.
+//! The node's monotonic clock, which includes time spent suspended.
 //!
-//! Timers stand still while a machine is suspended. What others promised this node runs out meanwhile, so the
-//! node's clock must not.
+//! The runtime's timers stop while a machine is suspended. Leases granted by other nodes expire meanwhile, so the node's clock
+//! must keep running.
 
 use std::{sync::OnceLock, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
-/// The clock that goes on while the machine sleeps.
+/// The clock that keeps running during a suspend.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// What both clocks showed when the first was looked at.
+/// The readings of both clocks at the first call of `now`.
 static ORIGIN: OnceLock<(Instant, Duration)> = OnceLock::new();
 
-/// Since the machine started, its sleep included.
+/// The time since boot, including suspends.
 fn since_boot() -> Duration {
     let time = clock_gettime(CLOCK);
     let (seconds, nanos) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));
-    let time = Duration::new(seconds.expect("it began at zero"), nanos.expect("less than a second"));
+    let time = Duration::new(seconds.expect("the clock is not negative"), nanos.expect("less than a second"));
     #[cfg(feature = "testing")]
     let time = time + SLEPT.get();
     time
@@ -32,20 +32,20 @@ thread_local! {
     static SLEPT: std::cell::Cell<Duration> = const { std::cell::Cell::new(Duration::ZERO) };
 }
 
-/// For the thread of a test the machine was suspended for so long.
+/// Simulates a suspend of this duration, for the calling thread only.
 #[cfg(feature = "testing")]
 pub fn suspend(duration: Duration) {
     SLEPT.set(SLEPT.get() + duration);
 }
 
-/// What the node's clock shows.
+/// The current time on the node's clock.
 pub fn now() -> Instant {
     let now = since_boot();
     let (instant, at) = *ORIGIN.get_or_init(|| (Instant::now(), now));
     instant + now.saturating_sub(at)
 }
 
-/// The time of day, as statements tell it: since 1970 in UTC. It decides only whether a certificate is valid.
+/// The wall-clock time since the Unix epoch, as statements report it. The only decision based on it is whether a certificate is valid.
 #[expect(clippy::disallowed_methods, reason = "the one place where the time of day enters a node")]
 pub fn time_of_day() -> Duration {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
@@ -56,7 +56,7 @@ pub(super) fn thread_cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// When the runtime reaches a time of the node's clock.
+/// Converts a time on the node's clock to a deadline for the runtime's timers.
 pub fn wake_at(time: Instant) -> Instant {
     Instant::now() + time.saturating_duration_since(now())
 }

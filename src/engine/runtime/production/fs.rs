@@ -1,4 +1,4 @@
-//! The system's files.
+//! File system access through `std::fs`.
 
 pub use std::fs::exists;
 #[cfg(feature = "node")]
@@ -15,7 +15,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use super::claim::DirectoryClaim;
 
-/// How often opening a file is tried where too many are open, and the pause before the next time: half a minute in all.
+/// Attempts to open a file when descriptors run out, and the pause between them: half a minute in all.
 const OPEN_ATTEMPTS: u32 = 600;
 const OPEN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -23,13 +23,13 @@ thread_local! {
     static NEVER_GIVES_UP: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Bytes that may still be written to the disk of a directory.
+/// The free space on a directory's file system, in bytes.
 pub fn free_bytes(directory: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(directory)?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-/// Creates a directory that only its owner can enter. An empty one that exists is closed to others, and keeps its group's rights.
+/// Creates a directory that only its owner can enter. An existing empty one loses its permissions for others, and keeps its group's.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 
@@ -46,7 +46,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether accounts beside the owner and the group can enter a directory.
+/// Whether accounts other than the owner and the group can enter a directory.
 #[cfg(feature = "node")]
 pub fn is_open_to_others(path: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
@@ -54,12 +54,12 @@ pub fn is_open_to_others(path: &Path) -> bool {
     path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
 }
 
-/// Whether the process, or the system, has too many files open for another one. The disk is as good as before.
-fn lacks_descriptors(error: &io::Error) -> bool {
+/// Whether the process or the system is out of file descriptors, which says nothing about the disk's health.
+fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// From now on this thread waits for a file however long too many are open. For one that cannot repeat what has failed.
+/// Makes this thread wait indefinitely for a file descriptor. It is for threads that cannot retry a failed operation.
 #[cfg(feature = "node")]
 pub fn never_give_up() {
     NEVER_GIVES_UP.set(true);
@@ -70,32 +70,32 @@ pub fn never_gives_up() -> bool {
     NEVER_GIVES_UP.get()
 }
 
-/// Opens a file; where too many are open it waits for others to be closed.
+/// Calls `open`, retrying while file descriptors are exhausted.
 ///
 /// # Errors
-/// Where it cannot be opened, or too many files stay open.
+/// If the file cannot be opened, or descriptors stay exhausted.
 #[expect(clippy::disallowed_methods, reason = "threads of the shell may wait")]
 pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for _ in (1..).take_while(|attempt| *attempt < OPEN_ATTEMPTS || never_gives_up()) {
         match open() {
-            Err(error) if lacks_descriptors(&error) => std::thread::sleep(OPEN_PAUSE),
+            Err(error) if is_out_of_descriptors(&error) => std::thread::sleep(OPEN_PAUSE),
             done => return done,
         }
     }
     open()
 }
 
-/// How many files this process can have open at a time; `None`: any number.
+/// The process's limit on open files. `None` means unlimited.
 #[cfg(feature = "node")]
 pub fn open_files_max() -> Option<usize> {
     getrlimit(Resource::Nofile).current.map(|files| usize::try_from(files).unwrap_or(usize::MAX))
 }
 
-/// Lets this process have as many files open as it may ask for: each connection is one.
+/// Raises the soft limit on open files to the hard limit, because each connection takes a descriptor.
 #[cfg(feature = "node")]
 pub fn raise_open_files_max() {
     let limit = getrlimit(Resource::Nofile);
-    // Where the system wants another limit, the one that is stays.
+    // If the system refuses, the current limit stays.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
@@ -104,9 +104,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_waited_for_where_too_many_are_open() {
-        let mut answers = [Err(Errno::MFILE), Err(Errno::NFILE), Ok("opened")].into_iter();
-        let opened = patiently(|| Ok(answers.next().expect("asked until it is opened")?));
+    fn open_is_retried_while_descriptors_are_exhausted() {
+        let mut results = [Err(Errno::MFILE), Err(Errno::NFILE), Ok("opened")].into_iter();
+        let opened = patiently(|| Ok(results.next().expect("asked until it is opened")?));
         assert_eq!(opened.expect("in the end there are fewer"), "opened");
         let refused: io::Result<()> = patiently(|| Err(Errno::ACCESS.into()));
         assert_eq!(refused.expect_err("waiting does not help").kind(), io::ErrorKind::PermissionDenied);

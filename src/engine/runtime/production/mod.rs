@@ -1,4 +1,4 @@
-//! The real world.
+//! The production runtime, on the operating system and tokio.
 
 mod claim;
 #[cfg(feature = "node")]

@@ -1,13 +1,13 @@
-//! What the process uses of its machine. `None` where the system does not tell.
+//! The process's resource usage. Each function returns `None` if the system does not report it.
 
 use std::fs;
 
 pub use super::{fs::open_files_max, memory::memory_limit};
 
-/// Files that are open, connections among them.
+/// The number of open file descriptors, including sockets.
 pub fn open_files() -> Option<usize> {
     let listing = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd")).ok()?;
-    // The listing is one of them.
+    // The listing itself holds one descriptor.
     listing.count().checked_sub(1)
 }
 

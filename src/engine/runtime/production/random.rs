@@ -2,7 +2,7 @@
 
 pub(crate) use getrandom::Error;
 
-/// Fills `bytes` with random ones.
+/// Fills `bytes` with random data.
 #[expect(clippy::disallowed_methods, reason = "the one place where randomness enters a node")]
 pub fn fill(bytes: &mut [u8]) -> Result<(), Error> {
     getrandom::fill(bytes)

@@ -1,4 +1,4 @@
-//! tokio's tasks.
+//! Type-erased wrappers around tokio's tasks.
 
 use std::{
     any::Any,
@@ -12,10 +12,10 @@ use tokio::{
     task::{JoinError, JoinHandle, spawn_blocking},
 };
 
-/// Runs what takes long where it does not hold up tasks.
+/// Runs blocking work without stalling other tasks.
 ///
 /// # Errors
-/// Where it panicked.
+/// If the work panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     spawn_erased(Box::new(|| Box::new(work()))).await.map(downcast)
 }
@@ -38,7 +38,7 @@ pub(super) fn downcast<T: 'static>(output: AnyOutput) -> T {
     *output.downcast().expect("the type that was erased")
 }
 
-/// Tasks that are waited for together. Dropping it ends them.
+/// A set of tasks that are awaited together. Dropping it aborts them.
 #[derive(Debug)]
 pub struct JoinSet<T>(tokio::task::JoinSet<AnyOutput>, PhantomData<fn() -> T>);
 
@@ -74,7 +74,7 @@ pub struct Batching {
 }
 
 impl Batching {
-    /// Pending at every other call, where that helps.
+    /// Returns `Pending` on every other call, if yielding helps.
     pub fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
         let has_one_worker = |runtime: Handle| {
             runtime.runtime_flavor() == RuntimeFlavor::MultiThread && runtime.metrics().num_workers() == 1

@@ -1,7 +1,6 @@
 //! Threads of the operating system.
 //!
-//! The body of a thread is a future so that a simulator can run it as a task. Here nothing in it
-//! is ever pending: whatever it waits for blocks its thread.
+//! A thread's body is a future so that a simulator can run it as a task. Here it is never pending: every wait blocks the thread.
 
 use std::{
     future::Future,
@@ -14,7 +13,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-/// Lets threads go first that wait for this processor.
+/// Yields the CPU to other runnable threads.
 pub use std::thread::yield_now;
 
 /// Sends to an [`Inbox`].
@@ -34,57 +33,57 @@ impl<T> Thread<T> {
 /// Starts a thread.
 ///
 /// # Errors
-/// Where the operating system has no thread left.
+/// If the operating system cannot create a thread.
 pub fn spawn<T: Send + 'static>(
     name: &'static str,
     body: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<Thread<T>> {
-    let (told, ended) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let run = move || {
-        // Nobody may wait for the end.
-        let _ = told.send(complete(body));
+        // The handle may have been dropped.
+        let _ = sender.send(run_to_completion(body));
     };
     std::thread::Builder::new().name(name.to_owned()).spawn(run)?;
-    Ok(Thread(ended))
+    Ok(Thread(receiver))
 }
 
-fn complete<T>(body: impl Future<Output = T>) -> T {
+fn run_to_completion<T>(body: impl Future<Output = T>) -> T {
     match pin!(body).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
-        Poll::Pending => unreachable!("what a thread's body waits for blocks the thread"),
+        Poll::Pending => unreachable!("a thread's body blocks and is never pending"),
     }
 }
 
-/// What arrives for a thread, in order.
+/// The receiving end of a thread's FIFO channel.
 #[derive(Debug)]
 pub struct Inbox<T>(Receiver<T>);
 
-/// A way to send to a thread, and its other end. `thread` is the name of the thread.
+/// Creates a channel to the thread named `thread`.
 pub fn channel<T>(_thread: &'static str) -> (Outbox<T>, Inbox<T>) {
     let (outbox, receiver) = mpsc::channel();
     (outbox, Inbox(receiver))
 }
 
 impl<T> Inbox<T> {
-    /// Waits for the next one; `None` when there will be no more.
+    /// Receives the next message, or `None` once the channel is closed.
     #[expect(clippy::unused_async, reason = "waits without blocking where a thread is a task")]
     pub async fn recv(&mut self) -> Option<T> {
         self.0.recv().ok()
     }
 
-    /// What waits already, if anything.
+    /// Receives a message if one is queued.
     pub fn try_recv(&mut self) -> Option<T> {
         self.0.try_recv().ok()
     }
 
-    /// Waits for the next one, but not for ever.
+    /// Receives the next message, with a timeout.
     #[expect(clippy::unused_async, reason = "waits without blocking where a thread is a task")]
     pub async fn recv_timeout(&mut self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         self.0.recv_timeout(timeout)
     }
 }
 
-/// Waits.
+/// Sleeps for `duration`.
 #[expect(clippy::unused_async, reason = "waits without blocking where a thread is a task")]
 #[expect(clippy::disallowed_methods, reason = "threads of the shell may wait")]
 pub async fn sleep(duration: Duration) {

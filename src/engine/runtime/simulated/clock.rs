@@ -1,4 +1,4 @@
-//! A clock of the node's own, which need not go as the runtime's does.
+//! The node's simulated clock, which may drift from the runtime's.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use tokio::time::Instant;
 
 use super::host::host;
 
-/// What the node's clock shows.
+/// The current time on the node's clock.
 pub fn now() -> Instant {
     host().clock()
 }
 
-/// What the node's wall clock shows.
+/// The node's wall-clock time since the Unix epoch.
 pub fn time_of_day() -> Duration {
     const DAYS: u64 = 20_000;
     Duration::from_secs(DAYS * 24 * 60 * 60) + host().wall_time()
 }
 
-/// When the runtime reaches a time of the node's clock.
+/// Converts a time on the node's clock to a deadline for the runtime's timers.
 pub fn wake_at(time: Instant) -> Instant {
     host().wake_at(time)
 }

@@ -1,4 +1,4 @@
-//! Files of the simulated disk, by the names that `std::fs` has for the same.
+//! The simulated disk, behind the same names as `std::fs`.
 
 use std::{
     ffi::OsString,
@@ -10,20 +10,20 @@ use std::{
 
 use super::host::{Access, Disk, FileId, host};
 
-/// Bytes that may still be written.
+/// The free space in bytes.
 pub fn free_bytes(_directory: &Path) -> io::Result<u64> {
     Ok(host().disk().free_bytes())
 }
 
-/// Opens a file: there is no bound on how many are open.
+/// Calls `open` once, because simulated descriptors never run out.
 pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     open()
 }
 
-/// Nobody has to wait for a file.
+/// Simulated descriptors never run out.
 pub fn never_give_up() {}
 
-/// Nobody has to wait for a file.
+/// Simulated descriptors never run out.
 pub fn never_gives_up() -> bool {
     false
 }
@@ -178,7 +178,7 @@ impl OpenOptions {
     }
 }
 
-/// What is known of a file.
+/// A file's metadata.
 pub struct Metadata {
     length: u64,
 }
@@ -233,7 +233,7 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     host().disk().rename(from.as_ref(), to.as_ref())
 }
 
-/// A simulated disk has one process at a time, so there is nobody to exclude.
+/// A simulated disk has one process at a time, so no lock is needed.
 #[derive(Debug)]
 pub struct DirectoryClaim;
 

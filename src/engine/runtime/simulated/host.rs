@@ -1,4 +1,4 @@
-//! What a simulator provides.
+//! The interfaces that a simulator implements: clock, randomness, network and disk.
 
 use std::{
     fmt,
@@ -14,15 +14,15 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Something that takes simulated time.
+/// A future that takes simulated time.
 pub type Waiting<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The simulator's side of a node. Every call comes from a task of the node it is about.
+/// The simulator's side of a node. Every call comes from a task of the node concerned.
 pub trait Host: Send + Sync + 'static {
     /// The node's disk.
     fn disk(&self) -> Arc<dyn Disk>;
 
-    /// What the node's own monotonic clock shows. Never goes back.
+    /// The node's monotonic clock. It never goes back.
     fn clock(&self) -> Instant;
 
     /// How far the node's wall clock has advanced since the run began. By default it stands still.
@@ -30,25 +30,25 @@ pub trait Host: Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// When, by the runtime's clock, the node's own clock will show `time`, as far as that is known.
+    /// The best estimate of the runtime's time when the node's clock reaches `time`.
     fn wake_at(&self, time: Instant) -> Instant;
 
-    /// Fills `bytes` with random ones.
+    /// Fills `bytes` with random data.
     fn random(&self, bytes: &mut [u8]);
 
-    /// Begins to listen at an address of the node; port 0 takes any free one.
+    /// Listens on one of the node's addresses. Port 0 picks a free port.
     ///
     /// # Errors
-    /// Where the address is taken or not the node's.
+    /// If the address is taken or not the node's.
     fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Acceptor>>;
 
-    /// Connects to `HOST:PORT`. May never be done: the caller gives up.
+    /// Connects to `HOST:PORT`. The future may never complete, so the caller needs a timeout.
     fn connect(&self, address: &str) -> Waiting<io::Result<Box<dyn Connection>>>;
 
-    /// Takes as long as the thread `thread` of the node takes for the job it has just begun.
+    /// Waits for the simulated duration of the job that `thread` has just started.
     fn job(&self, thread: &'static str) -> Waiting<()>;
 
-    /// The node heard or said this over a connection, in plain text.
+    /// Reports plaintext that the node sent or received on a connection.
     fn overheard(&self, what: &'static str, bytes: &[u8]);
 
     /// A statement has done some work, which takes no simulated time.
@@ -68,73 +68,73 @@ pub trait Disk: Send + Sync {
     /// As the operating system would.
     fn open(&self, path: &Path, access: Access) -> io::Result<FileId>;
 
-    /// Lets go of an open file, and of a lock on it.
+    /// Closes a file and releases its lock.
     fn close(&self, file: FileId);
 
     /// Reads up to `into.len()` bytes; returns how many there were.
     ///
     /// # Errors
-    /// Where they cannot be read.
+    /// If they cannot be read.
     fn read_at(&self, file: FileId, offset: u64, into: &mut [u8]) -> io::Result<usize>;
 
     /// Writes all bytes. They may be lost until the file is synced.
     ///
     /// # Errors
-    /// Where there is no room or the disk fails; some of them may be written then.
+    /// If the disk is full or fails. Some of the bytes may have been written.
     fn write_at(&self, file: FileId, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// The length of an open file.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn length(&self, file: FileId) -> io::Result<u64>;
 
-    /// Cuts a file off, or extends it with zeros.
+    /// Truncates a file, or extends it with zeros.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn set_length(&self, file: FileId, length: u64) -> io::Result<()>;
 
     /// Makes a file's contents, or a directory's names, durable.
     ///
     /// # Errors
-    /// Where the disk fails: what was written since the last success is unknown then.
+    /// If the disk fails. Everything written since the last successful sync is then in an unknown state.
     fn sync(&self, file: FileId) -> io::Result<()>;
 
     /// Takes the lock of a file. Returns whether it was free.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn lock(&self, file: FileId) -> io::Result<bool>;
 
-    /// Creates a directory and those above it, where they are missing.
+    /// Creates a directory and its missing parents.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Gives a file another name, in the place of whatever had it.
+    /// Renames a file, replacing any file at the destination.
     ///
     /// # Errors
-    /// Where there is no such file or the disk fails.
+    /// If there is no such file or the disk fails.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file's name.
     ///
     /// # Errors
-    /// Where there is no such file or the disk fails.
+    /// If there is no such file or the disk fails.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
     /// The names in a directory, sorted.
     ///
     /// # Errors
-    /// Where there is no such directory or the disk fails.
+    /// If there is no such directory or the disk fails.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
 
     /// What is at a path, if anything.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn kind(&self, path: &Path) -> io::Result<Option<Kind>>;
 
     /// The free space that the disk reports. Writes may fail for lack of space regardless.
@@ -159,20 +159,20 @@ pub enum Kind {
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// To be written to.
+    /// Open for writing.
     pub write: bool,
-    /// Created where it is missing.
+    /// Create the file if it is missing.
     pub create: bool,
-    /// Emptied.
+    /// Truncate the file to zero length.
     pub truncate: bool,
 }
 
-/// Both directions of a connection.
+/// A bidirectional byte stream.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<C: AsyncRead + AsyncWrite + Send + Unpin> Connection for C {}
 
-/// Connections to an address, as they come.
+/// A listener for incoming connections.
 pub trait Acceptor: Send + Sync {
     /// The address.
     fn address(&self) -> SocketAddr;
@@ -180,7 +180,7 @@ pub trait Acceptor: Send + Sync {
     /// The next connection.
     ///
     /// # Errors
-    /// Where there will be no more.
+    /// If the listener is closed.
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Box<dyn Connection>>>;
 }
 
@@ -195,7 +195,7 @@ static HOST: OnceLock<Arc<dyn Host>> = OnceLock::new();
 /// Sets the host of every node of this process. Once only: one process simulates one world.
 ///
 /// # Panics
-/// At a second call.
+/// If it is called twice.
 pub fn install(host: Arc<dyn Host>) {
     assert!(HOST.set(host).is_ok(), "a process has one host");
 }

@@ -1,7 +1,7 @@
-//! The world as a simulator plays it.
+//! The simulated runtime.
 //!
-//! Tasks, timers and channels are the simulator's own tokio. Everything else is asked of the
-//! [`Host`](host::Host), which the simulator installs before it starts a node.
+//! Tasks, timers and channels are the simulator's own tokio. Everything else comes from the [`Host`](host::Host), which the
+//! simulator installs before it starts a node.
 
 pub mod clock;
 pub mod fs;

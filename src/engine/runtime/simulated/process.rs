@@ -1,4 +1,4 @@
-//! A simulated node is no process of its own: nothing is known of what it uses.
+//! A simulated node has no process of its own, so its resource usage is unknown.
 
 pub fn open_files_max() -> Option<usize> {
     None

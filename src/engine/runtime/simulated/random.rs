@@ -2,10 +2,10 @@
 
 use super::host::host;
 
-/// There is always randomness here.
+/// Simulated randomness never fails.
 pub type Error = std::convert::Infallible;
 
-/// Fills `bytes` with random ones.
+/// Fills `bytes` with random data.
 pub fn fill(bytes: &mut [u8]) -> Result<(), Error> {
     host().random(bytes);
     Ok(())

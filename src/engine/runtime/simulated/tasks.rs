@@ -1,4 +1,4 @@
-//! What the simulator's tokio lacks.
+//! The task utilities that the simulator's tokio lacks.
 
 use std::{
     convert::Infallible,
@@ -11,7 +11,7 @@ use tokio::task::{JoinError, JoinHandle};
 
 use super::host::host;
 
-/// Runs what takes long where it does not hold up tasks.
+/// Runs blocking work without stalling other tasks.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Infallible> {
     host().job("blocking").await;
     Ok(work())
@@ -27,12 +27,12 @@ impl Batching {
     }
 }
 
-/// Tasks that are waited for together. Dropping it ends them.
+/// A set of tasks that are awaited together. Dropping it aborts them.
 #[derive(Debug)]
 pub struct JoinSet<T>(Vec<JoinHandle<T>>);
 
 impl<T: Send + 'static> JoinSet<T> {
-    /// No tasks.
+    /// An empty set.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
@@ -59,11 +59,11 @@ impl<T: Send + 'static> JoinSet<T> {
         .await
     }
 
-    /// What all of them return.
+    /// The outputs of all tasks.
     pub async fn join_all(mut self) -> Vec<T> {
         let mut results = Vec::new();
         while let Some(result) = self.join_next().await {
-            results.push(result.expect("nobody ends these tasks"));
+            results.push(result.expect("these tasks are not aborted"));
         }
         results
     }

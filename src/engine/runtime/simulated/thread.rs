@@ -1,4 +1,4 @@
-//! Threads as tasks: each does one job after the other, and each job takes its time.
+//! Threads simulated as tasks. Each runs its jobs in order, and each job takes simulated time.
 
 use std::{future::Future, io, sync::mpsc::RecvTimeoutError, time::Duration};
 
@@ -32,36 +32,36 @@ pub fn spawn<T: Send + 'static>(
     Ok(Thread(tokio::spawn(body)))
 }
 
-/// What arrives for a thread, in order.
+/// The receiving end of a thread's FIFO channel.
 #[derive(Debug)]
 pub struct Inbox<T> {
     thread: &'static str,
     receiver: UnboundedReceiver<T>,
 }
 
-/// A way to send to a thread, and its other end. `thread` is the name of the thread.
+/// Creates a channel to the thread named `thread`.
 pub fn channel<T>(thread: &'static str) -> (Outbox<T>, Inbox<T>) {
     let (outbox, receiver) = mpsc::unbounded_channel();
     (outbox, Inbox { thread, receiver })
 }
 
 impl<T> Inbox<T> {
-    /// Waits for the next one; `None` when there will be no more. The time its job takes passes
-    /// before it is handed out, so that it is under way while others arrive and nodes crash.
+    /// Receives the next message, or `None` once the channel is closed. The job's simulated duration passes before the message is
+    /// returned, so other messages can arrive and nodes can crash meanwhile.
     pub async fn recv(&mut self) -> Option<T> {
         let received = self.receiver.recv().await?;
         host().job(self.thread).await;
         Some(received)
     }
 
-    /// What waits already, if anything.
+    /// Receives a message if one is queued.
     pub fn try_recv(&mut self) -> Option<T> {
         self.receiver.try_recv().ok()
     }
 
-    /// Waits for the next one, but not for ever.
-    pub async fn recv_timeout(&mut self, patience: Duration) -> Result<T, RecvTimeoutError> {
-        match timeout(patience, self.receiver.recv()).await {
+    /// Receives the next message, with a timeout.
+    pub async fn recv_timeout(&mut self, duration: Duration) -> Result<T, RecvTimeoutError> {
+        match timeout(duration, self.receiver.recv()).await {
             Ok(Some(received)) => Ok(received),
             Ok(None) => Err(RecvTimeoutError::Disconnected),
             Err(_) => Err(RecvTimeoutError::Timeout),
@@ -69,10 +69,10 @@ impl<T> Inbox<T> {
     }
 }
 
-/// Waits.
+/// Sleeps for `duration`.
 pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
-/// The simulator decides who goes first.
+/// Does nothing, because the simulator chooses the schedule.
 pub fn yield_now() {}

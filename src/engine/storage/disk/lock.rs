@@ -1,4 +1,4 @@
-//! One process per data directory.
+//! An advisory file lock that allows one process per data directory.
 
 use std::{
     fmt,
@@ -8,11 +8,11 @@ use std::{
 
 use kotoba_runtime::fs::{self, File, OpenOptions, TryLockError};
 
-/// The file whose lock stands for the directory.
+/// The name of the lock file.
 #[cfg_attr(not(feature = "node"), expect(unreachable_pub, reason = "exported only to a node"))]
 pub const LOCK_FILE: &str = "LOCK";
 
-/// Holds a data directory for this process until dropped, or until the process ends however it may.
+/// An exclusive lock on a data directory, released on drop or when the process exits or crashes.
 #[derive(Debug)]
 pub struct DataDirLock {
     file: File,
@@ -26,14 +26,14 @@ pub enum LockError {
     Held {
         /// The directory.
         directory: PathBuf,
-        /// That process, as it wrote its number down.
+        /// The holder's process id, as read from the lock file.
         process: Option<u32>,
     },
     /// The directory or its lock file cannot be written.
     Io {
         /// The directory.
         directory: PathBuf,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
 }
@@ -57,10 +57,10 @@ impl fmt::Display for LockError {
 impl std::error::Error for LockError {}
 
 impl DataDirLock {
-    /// Locks a directory. One that is not there is created, for its owner alone.
+    /// Locks a directory. A missing one is created, accessible only to its owner.
     ///
     /// # Errors
-    /// Where another process holds it, or it cannot be written.
+    /// If another process holds it, or it cannot be written.
     pub fn acquire(directory: &Path) -> Result<Self, LockError> {
         let io_error = |error| LockError::Io { directory: directory.to_owned(), error };
         fs::create_private_dir(directory).map_err(io_error)?;

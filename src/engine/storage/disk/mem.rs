@@ -1,7 +1,7 @@
-//! A disk in memory that breaks on request, as disks do.
+//! An in-memory disk with fault injection.
 //!
-//! It keeps apart what was written and what is durable. A crash decides sector by sector which of
-//! the writes since the last flush survived, and which changes of names.
+//! The disk tracks written and durable data separately. A simulated crash decides which unflushed sectors and which unflushed
+//! directory changes survive.
 
 use alloc::{
     borrow::{Cow, ToOwned},
@@ -15,16 +15,16 @@ use kotoba_base::InsertAll as _;
 
 use super::{AppendDisk, Disk, DiskError, ReadDisk};
 
-/// What survives or is lost as a whole, in bytes.
+/// The unit of atomic writes, in bytes.
 const SECTOR: usize = 512;
 
-/// A directory in memory.
+/// An in-memory directory with fault injection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemDisk {
     files: BTreeMap<u64, File>,
     names: BTreeMap<String, u64>,
     names_durable: BTreeMap<String, u64>,
-    /// Changes of names since the last flush of the directory.
+    /// Directory changes since the last `sync_dir`.
     changes: Vec<NameChange>,
     created: u64,
     operations: u64,
@@ -40,15 +40,15 @@ struct File {
     contents: Vec<u8>,
     unsynced: Versions,
     unreadable: BTreeSet<usize>,
-    /// Sectors whose flush failed: none makes them durable any more, unless they are written again.
-    doomed: BTreeSet<usize>,
+    /// Sectors whose flush failed. Later flushes skip them until they are written again.
+    failed_sectors: BTreeSet<usize>,
 }
 
-/// Sectors written since the last flush: of each what was durable, then each later content but the last one, which the
-/// file holds. One list for all, because most of them are forgotten at the next flush.
+/// Earlier versions of the unflushed sectors: for each, its durable contents, then every later version except the current one.
+/// All share one buffer, because the next flush discards most of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Versions {
-    /// Whose contents `bytes` holds, one after the other.
+    /// The sector number of each version in `bytes`.
     sectors: Vec<usize>,
     bytes: Vec<u8>,
 }
@@ -67,63 +67,61 @@ impl MemDisk {
         Self::default()
     }
 
-    /// How many changes (writes, flushes, creations, renames, removals) were asked for.
+    /// The number of mutating operations so far: writes, flushes, creations, renames and removals.
     #[must_use]
     pub const fn operations(&self) -> u64 {
         self.operations
     }
 
-    /// Lets the power fail in the middle of that change, counted from now on; the first is 0. Its
-    /// bytes may reach the disk, but nobody is told.
+    /// Cuts the power during the given operation, counted from 0 for the next one. That operation returns an error, but its bytes
+    /// may reach the disk.
     pub const fn cut_power_at(&mut self, operation: u64) {
         self.power_cut_at = Some(self.operations + operation);
     }
 
-    /// Lets the flush of a file fail that comes after this many others. As on real disks, later ones
-    /// then claim to have succeeded, and what this one should have written may be lost all the same,
-    /// though it is read until then.
+    /// Fails the file flush that follows `syncs` more flushes. As on real disks, later flushes report success, while the affected
+    /// data stays readable but may be lost in a crash.
     pub const fn fail_sync_after(&mut self, syncs: u64) {
         self.failing_sync = Some(self.syncs + syncs);
     }
 
-    /// Limits the length of all files together; none lifts the limit.
+    /// Limits the total size of all files. `None` removes the limit.
     pub const fn set_capacity(&mut self, bytes: Option<u64>) {
         self.capacity = bytes;
     }
 
-    /// Lets writes to existing files find the disk full, as on a disk that copies on write.
+    /// Makes writes to existing files fail with `Full`, as on a copy-on-write file system.
     pub const fn refuse_writes(&mut self, refuse: bool) {
         self.refuse_writes = refuse;
     }
 
-    /// Changes one bit of a file, durably and unnoticed.
+    /// Silently and durably flips one bit of a file.
     pub fn flip_bit(&mut self, name: &str, offset: usize, bit: u32) {
         if let Some(byte) = self.file_mut(name).and_then(|file| file.contents.get_mut(offset)) {
             *byte ^= 1 << (bit % 8);
         }
     }
 
-    /// Makes the sector of a byte unreadable.
+    /// Makes the sector that contains `offset` unreadable.
     pub fn lose_sector(&mut self, name: &str, offset: usize) {
         if let Some(file) = self.file_mut(name) {
             file.unreadable.insert(offset / SECTOR);
         }
     }
 
-    /// Lets the sector of a byte be as if all that was written to it had gone to that of another one,
-    /// durably and unnoticed: it holds zeros, and the other one what was meant for it.
+    /// Simulates a silent, durable misdirected write: the first sector is zeroed, and its contents overwrite the second.
     pub fn misdirect(&mut self, (name, offset): (&str, usize), (other, elsewhere): (&str, usize)) {
         let (from, to) = (offset / SECTOR, elsewhere / SECTOR);
-        let mut meant = Vec::new();
+        let mut intended = Vec::new();
         if let Some(file) = self.file_mut(name) {
             let sector = sector_of(&mut file.contents, from);
-            meant = sector.to_vec();
+            intended = sector.to_vec();
             sector.fill(0);
         }
         if let Some(file) = self.file_mut(other) {
             let sector = sector_of(&mut file.contents, to);
-            let length = sector.len().min(meant.len());
-            sector[..length].copy_from_slice(&meant[..length]);
+            let length = sector.len().min(intended.len());
+            sector[..length].copy_from_slice(&intended[..length]);
             file.unreadable.remove(&to);
         }
     }
@@ -134,7 +132,7 @@ impl MemDisk {
         self.names.get(name).map(|id| self.files[id].contents.as_slice())
     }
 
-    /// Puts a file there, durably.
+    /// Creates or replaces a file, durably.
     pub fn put(&mut self, name: &str, contents: Vec<u8>) {
         self.created += 1;
         self.files.insert(self.created, File { contents, ..File::default() });
@@ -142,8 +140,8 @@ impl MemDisk {
         self.names_durable.insert(name.to_owned(), self.created);
     }
 
-    /// The disk after a crash: `choose(n)` picks, from `0..n`, what becomes of each sector and name
-    /// that was changed and not flushed. 0 always means that nothing of it survived.
+    /// Simulates a power loss. `choose(n)` picks from `0..n` which version of each unflushed sector, and how many unflushed
+    /// directory changes, survive. 0 always means that nothing unflushed survives.
     #[must_use]
     pub fn crash(mut self, mut choose: impl FnMut(usize) -> usize) -> Self {
         let mut after = Self { created: self.created, capacity: self.capacity, ..Self::default() };
@@ -154,23 +152,22 @@ impl MemDisk {
         }
         after.names_durable.clone_from(&after.names);
         for &id in after.names.values() {
-            let mut file = self.files.remove(&id).expect("two names are never the same file's");
+            let mut file = self.files.remove(&id).expect("a file has only one name");
             for (sector, versions) in core::mem::take(&mut file.unsynced).by_sector() {
-                // Behind the last of them comes what the file holds.
+                // The last choice keeps the current contents.
                 if let Some(version) = versions.get(choose(versions.len() + 1)) {
                     let room = sector_of(&mut file.contents, sector);
                     let length = room.len();
                     room.copy_from_slice(&version[..length]);
                 }
             }
-            file.doomed.clear();
+            file.failed_sectors.clear();
             after.files.insert(id, file);
         }
         after
     }
 
-    /// The disk after its process died and the machine did not: everything that was written is read,
-    /// whether or not it is durable, and what is not may still be lost.
+    /// Simulates a process crash without a power loss: unflushed writes stay readable, and may still be lost later.
     #[must_use]
     pub fn process_died(self) -> Self {
         Self { power_cut_at: None, failing_sync: None, refuse_writes: false, ..self }
@@ -204,7 +201,7 @@ impl MemDisk {
         Ok(())
     }
 
-    /// Counts a change. Returns whether the power fails in the middle of it.
+    /// Counts an operation. Returns whether the power fails during it.
     fn begin(&mut self) -> Result<bool, DiskError> {
         self.powered()?;
         let cut = self.power_cut_at == Some(self.operations);
@@ -216,7 +213,7 @@ impl MemDisk {
         if cut { Err(DiskError::Failed("the power failed".to_owned())) } else { Ok(()) }
     }
 
-    fn check_room(&self, length: u64) -> Result<(), DiskError> {
+    fn check_free_space(&self, length: u64) -> Result<(), DiskError> {
         let used = || self.names.values().map(|id| self.files[id].contents.len() as u64).sum::<u64>();
         if self.capacity.is_some_and(|capacity| used() + length > capacity) {
             Err(DiskError::Full)
@@ -249,7 +246,7 @@ impl NameChange {
     }
 }
 
-/// What a sector of a file holds; the last one may be shorter.
+/// The bytes of a sector. A file's last sector may be shorter.
 fn sector_of(contents: &mut [u8], sector: usize) -> &mut [u8] {
     let start = sector * SECTOR;
     let end = (start + SECTOR).min(contents.len());
@@ -275,7 +272,7 @@ impl Versions {
         sectors
     }
 
-    /// Forgets all sectors but these.
+    /// Discards the versions of all sectors except `kept`.
     fn retain(&mut self, kept: &BTreeSet<usize>) {
         let before = if kept.is_empty() { Self::default() } else { self.clone() };
         self.sectors.clear();
@@ -292,7 +289,7 @@ impl File {
         for sector in sectors {
             self.unsynced.push(sector, sector_of(&mut self.contents, sector));
             self.unreadable.remove(&sector);
-            self.doomed.remove(&sector);
+            self.failed_sectors.remove(&sector);
         }
         self.contents[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
@@ -323,7 +320,7 @@ impl ReadDisk for MemDisk {
 impl Disk for MemDisk {
     fn create_zeroed(&mut self, name: &str, length: u64) -> Result<(), DiskError> {
         let cut = self.begin()?;
-        self.check_room(length)?;
+        self.check_free_space(length)?;
         let length = usize::try_from(length).map_err(|_| DiskError::Full)?;
         self.created += 1;
         self.files.insert(self.created, File { contents: vec![0; length], ..File::default() });
@@ -351,10 +348,10 @@ impl Disk for MemDisk {
         let fails = self.failing_sync.is_some_and(|at| self.syncs == at + 1);
         let file = self.file_mut(name).ok_or(DiskError::NotFound)?;
         if fails {
-            file.doomed.extend(&file.unsynced.sectors);
+            file.failed_sectors.extend(&file.unsynced.sectors);
             return Err(DiskError::Failed("the flush failed".to_owned()));
         }
-        file.unsynced.retain(&file.doomed);
+        file.unsynced.retain(&file.failed_sectors);
         Ok(())
     }
 
@@ -386,7 +383,7 @@ impl Disk for MemDisk {
 impl AppendDisk for MemDisk {
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let end = self.length(name)?;
-        self.check_room(bytes.len() as u64)?;
+        self.check_free_space(bytes.len() as u64)?;
         // As on a real disk, the new length may survive a crash without the new bytes.
         let contents = &mut self.file_mut(name).ok_or(DiskError::NotFound)?.contents;
         contents.resize(contents.len() + bytes.len(), 0);

@@ -1,4 +1,4 @@
-//! What the log asks of a disk. Synchronous; names are plain file names in one directory.
+//! The synchronous disk interface of the log. Names are plain file names within one directory.
 
 #[cfg(feature = "disk")]
 mod lock;
@@ -19,21 +19,21 @@ pub use self::{
     os::OsDisk,
 };
 
-/// How a disk failed.
+/// A disk error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskError {
-    /// There is no room.
+    /// The disk is full.
     Full,
     /// There is no such file.
     NotFound,
-    /// These bytes cannot be read; others of the file may be.
+    /// A byte range cannot be read. The rest of the file may be readable.
     Unreadable {
-        /// Where they begin.
+        /// The start of the range.
         offset: u64,
-        /// How many they are.
+        /// The length of the range in bytes.
         length: u64,
     },
-    /// Anything else, in the system's words.
+    /// Any other error, with the operating system's message.
     Failed(String),
 }
 
@@ -57,13 +57,13 @@ pub trait ReadDisk {
     /// Fills `into` from `offset` of a file.
     ///
     /// # Errors
-    /// `Unreadable` where some of the bytes are lost, also behind the file's end.
+    /// `Unreadable` if any of the bytes are lost or past the end of the file.
     fn read_at(&self, name: &str, offset: u64, into: &mut [u8]) -> Result<(), DiskError>;
 
-    /// A whole file: lent where it is in memory.
+    /// Reads a whole file. An in-memory disk may return borrowed bytes.
     ///
     /// # Errors
-    /// `Unreadable` where some of the bytes are lost.
+    /// `Unreadable` if any of the bytes are lost.
     fn read_file(&self, name: &str) -> Result<Cow<'_, [u8]>, DiskError> {
         let length = usize::try_from(self.length(name)?).map_err(|_| DiskError::Full)?;
         let mut bytes = vec![0; length];
@@ -74,13 +74,13 @@ pub trait ReadDisk {
     /// The length of a file in bytes.
     ///
     /// # Errors
-    /// Where there is no such file, or the disk fails.
+    /// If there is no such file, or the disk fails.
     fn length(&self, name: &str) -> Result<u64, DiskError>;
 
     /// The names of all files, in any order.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn list(&self) -> Result<Vec<String>, DiskError>;
 }
 
@@ -104,43 +104,43 @@ impl<D: ReadDisk + ?Sized> ReadDisk for &D {
 
 /// A directory of files that can be written.
 ///
-/// What is written may be lost in a crash, sector by sector and in any order, until `sync_data` of
-/// its file returned; a file's name may be, until `sync_dir` returned.
+/// Until `sync_data` returns, a crash may lose any subset of a file's written sectors. Until `sync_dir` returns, it may lose a
+/// file's name.
 pub trait Disk: ReadDisk {
     /// Creates a file of zeros, or replaces one, and makes its contents durable.
     ///
     /// # Errors
-    /// `Full` where there is no room; whatever was created then is removed by the caller.
+    /// `Full` if the disk is full. The caller removes the partial file.
     fn create_zeroed(&mut self, name: &str, length: u64) -> Result<(), DiskError>;
 
-    /// Writes bytes inside a file.
+    /// Overwrites bytes within a file's current length.
     ///
     /// # Errors
-    /// Where the disk fails; some of the bytes may then be written.
+    /// If the disk fails; some of the bytes may then be written.
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
     /// Makes a file's contents durable.
     ///
     /// # Errors
-    /// Where the disk fails: then nothing is known of what was written since the last success.
+    /// If the disk fails. Everything written since the last successful flush is then in an unknown state.
     fn sync_data(&mut self, name: &str) -> Result<(), DiskError>;
 
-    /// Gives a file another name.
+    /// Renames a file.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError>;
 
-    /// Removes a file. One that is not there is no error.
+    /// Removes a file. A missing file is not an error.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn remove(&mut self, name: &str) -> Result<(), DiskError>;
 
-    /// Makes the names of the files durable.
+    /// Makes the directory entries durable.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     fn sync_dir(&mut self) -> Result<(), DiskError>;
 }
 
@@ -149,6 +149,6 @@ pub trait AppendDisk: Disk {
     /// Writes bytes at the end of a file. They are durable after `sync_data`.
     ///
     /// # Errors
-    /// Where the disk fails or is full; some of the bytes may then be written.
+    /// If the disk fails or is full; some of the bytes may then be written.
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError>;
 }

@@ -1,4 +1,4 @@
-//! A directory of real files.
+//! The disk traits on the operating system's file system.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
@@ -15,8 +15,7 @@ use super::{AppendDisk, DataDirLock, Disk, DiskError, ReadDisk};
 
 /// Zeros written at a time when a file is created.
 const ZERO_BYTES: usize = 256 << 10;
-/// Zeros written between two flushes, so that the flushes of a busy log need not wait for all of
-/// them at once.
+/// Zeros written between two flushes, so that a busy log's flushes do not queue behind a whole file of them.
 const ZERO_BYTES_PER_SYNC: u64 = 2 << 20;
 
 /// A directory of real files. Clones share the open files.
@@ -30,11 +29,11 @@ pub struct OsDisk {
 }
 
 impl OsDisk {
-    /// The directory at `path`, created where it is not there. No other process can open it until this one has dropped all
-    /// its disks for that directory. A [`DataDirLock`] also excludes a second user within one process.
+    /// Opens the directory at `path`, creating it if necessary. No other process can open it until this one has dropped all its
+    /// disks for that directory. A [`DataDirLock`] also excludes a second user within one process.
     ///
     /// # Errors
-    /// Where it cannot be created or opened, or another process has it open.
+    /// If it cannot be created or opened, or another process has it open.
     pub fn open(path: &Path) -> Result<Self, DiskError> {
         fs::create_dir_all(path).map_err(|error| failed(&error))?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -59,20 +58,20 @@ impl OsDisk {
         Self { _parent_lock: Some(lock), ..self }
     }
 
-    /// Takes the disk for full where a new file would leave less than this free.
+    /// Reports `Full` if a new file would leave fewer than `reserve_bytes` free.
     #[must_use]
     pub fn with_reserve(self, reserve_bytes: u64) -> Self {
         self.with_shared_reserve(Arc::new(reserve_bytes.into()))
     }
 
-    /// The same with a reserve that its owner changes.
+    /// Like `with_reserve`, with a reserve that the caller can change later.
     #[doc(hidden)]
     #[must_use]
     pub fn with_shared_reserve(self, reserve_bytes: Arc<AtomicU64>) -> Self {
         Self { reserve_bytes, ..self }
     }
 
-    fn check_room(&self, length: u64) -> Result<(), DiskError> {
+    fn check_free_space(&self, length: u64) -> Result<(), DiskError> {
         let reserve_bytes = self.reserve_bytes.load(Ordering::Relaxed);
         if reserve_bytes == 0 {
             return Ok(());
@@ -86,7 +85,7 @@ impl OsDisk {
     }
 
     fn open_files(&self) -> MutexGuard<'_, BTreeMap<String, Arc<File>>> {
-        // A thread that panicked with the lock held left a complete map of handles.
+        // The map of handles stays consistent even if a holder of the lock panicked.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -98,7 +97,7 @@ impl OsDisk {
         let opened = fs::patiently(|| OpenOptions::new().read(true).write(true).open(&path));
         let file = Arc::new(opened.map_err(|error| failed(&error))?);
         let mut open = self.open_files();
-        // Meanwhile it may have been removed or got another name.
+        // The file may have been removed or renamed since it was opened.
         if fs::exists(&path).map_err(|error| failed(&error))? {
             return Ok(Arc::clone(open.entry(name.to_owned()).or_insert(file)));
         }
@@ -123,7 +122,7 @@ impl ReadDisk for OsDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&*self.directory).map_err(|error| failed(&error))? {
-            // Names that are no text are none of ours.
+            // The log never creates names that are not UTF-8.
             names.extend(entry.map_err(|error| failed(&error))?.file_name().into_string().ok());
         }
         Ok(names)
@@ -132,7 +131,7 @@ impl ReadDisk for OsDisk {
 
 impl Disk for OsDisk {
     fn create_zeroed(&mut self, name: &str, length: u64) -> Result<(), DiskError> {
-        self.check_room(length)?;
+        self.check_free_space(length)?;
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let file = fs::patiently(|| options.open(self.path(name))).map_err(|error| failed(&error))?;
@@ -184,7 +183,7 @@ impl Disk for OsDisk {
 
 impl AppendDisk for OsDisk {
     fn append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        self.check_room(bytes.len() as u64)?;
+        self.check_free_space(bytes.len() as u64)?;
         self.write_at(name, self.length(name)?, bytes)
     }
 }
@@ -200,7 +199,7 @@ fn errno(error: &io::Error) -> Option<Errno> {
 
 fn failed(error: &io::Error) -> DiskError {
     match (errno(error), error.kind()) {
-        // Too many open files are like too many bytes: there is nothing wrong with the disk, and later there may be room.
+        // Running out of file descriptors counts as a full disk: the disk is healthy, and a retry may succeed.
         (Some(Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE), _) => DiskError::Full,
         (_, ErrorKind::NotFound) => DiskError::NotFound,
         _ => DiskError::Failed(error.to_string()),

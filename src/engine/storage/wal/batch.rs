@@ -1,4 +1,4 @@
-//! Building the bytes of one batch, and of the mirrors written with it.
+//! Encodes one batch and the hard-state mirrors that are written with it.
 
 use alloc::vec::Vec;
 
@@ -12,7 +12,7 @@ use super::{
     },
 };
 
-/// Buffers kept from one batch to the next.
+/// Buffers that are reused across batches.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffers {
     pub(super) batch: Vec<u8>,
@@ -20,7 +20,7 @@ pub(super) struct Buffers {
     pub(super) mirrors: Vec<u8>,
 }
 
-/// Where a batch will stand.
+/// The location and identity of the batch being encoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Destination<'a> {
     pub(super) seal: &'a Seal,
@@ -32,7 +32,7 @@ pub(super) struct Destination<'a> {
     pub(super) mirror_low: u64,
 }
 
-/// A record's place in its group's chain.
+/// A record's sequence number within its group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     pub(super) group: GroupId,
@@ -94,7 +94,7 @@ impl<'a> BatchBuilder<'a> {
         self.record(link, RecordKind::Entry(entry.position(), entry.kind), &entry.payload)
     }
 
-    /// Completes the bytes. Returns how many records there are.
+    /// Writes the batch header and the mirrors. Returns the number of records.
     pub(super) fn finish(self) -> u32 {
         let Self { to, buffers, records, mirrors } = self;
         let body = buffers.batch.len() - BATCH_HEADER_BYTES;
@@ -106,7 +106,7 @@ impl<'a> BatchBuilder<'a> {
         };
         header.encode(to.offset, to.seal, &mut buffers.batch);
         buffers.mirrors.clear();
-        // The area grows down, so the last mirror stands lowest.
+        // The mirror area grows downward, so the last mirror has the lowest offset.
         let mut offset = to.mirror_low - (mirrors.len() * MIRROR_BYTES) as u64;
         for mirror in mirrors.iter().rev() {
             buffers.mirrors.extend_from_slice(&mirror.encode(offset, to.seal));
@@ -116,7 +116,7 @@ impl<'a> BatchBuilder<'a> {
     }
 }
 
-/// Bytes of a record with a payload of this length.
+/// The padded size of a record with a payload of this length.
 pub(super) fn record_bytes(payload: usize) -> u64 {
     aligned(RECORD_HEADER_BYTES + payload) as u64
 }

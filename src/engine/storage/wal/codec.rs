@@ -1,8 +1,8 @@
-//! The bytes of a segment file: header, marks, batches of records, and the mirror of hard states.
+//! The on-disk format of a WAL segment: header, completion marks, batches of records, and hard-state mirrors.
 //!
-//! All numbers are little-endian. Every checksum is CRC-32 (IEEE) and begins with the log's id, the
-//! segment's number and the structure's own offset, so that bytes copied or misdirected from
-//! anywhere else are no valid structure. `docs/internals/wal-format.md` draws the layout.
+//! All numbers are little-endian, and checksums are CRC-32 (IEEE). Except in segment headers and payloads, a checksum also covers
+//! the log id, the segment number and the structure's offset, so that stale or misdirected bytes do not validate.
+//! `docs/internals/wal-format.md` draws the layout.
 
 use alloc::vec::Vec;
 
@@ -16,12 +16,11 @@ use super::{BatchSequence, BootEpoch, EntryKind, GroupId, LogId, SegmentNumber};
 pub const FORMAT_VERSION: u32 = 1;
 /// Length of the header, of which a segment has two copies.
 pub const HEADER_BYTES: usize = 128;
-/// Where the copies of the header begin: on different sectors, whatever their size.
+/// Offsets of the two header copies, which are in different sectors for any sector size.
 pub const HEADER_OFFSETS: [u64; 2] = [0, 4096];
 /// Length of a mark.
 pub const MARK_BYTES: usize = 48;
-/// Where marks stand apart from the batches: that of a segment's first batch, and that of the last one when the log is
-/// closed.
+/// Offsets of the fixed mark slots, for a segment's first batch and for the last batch of a closed log.
 pub const MARK_OFFSETS: [u64; 2] = [8192, 12288];
 /// Where the first batch begins.
 pub const DATA_START: u64 = 16384;
@@ -36,9 +35,9 @@ pub const ALIGNMENT: usize = 8;
 /// The smallest segment.
 pub const SEGMENT_BYTES_MIN: u64 = DATA_START + 4096;
 
-/// Indices, terms and epochs above this are nobody's: they leave room to count on.
+/// Larger indexes, terms and epochs are invalid, so incrementing a decoded one cannot overflow.
 pub(super) const NUMBER_MAX: u64 = u64::MAX >> 1;
-/// No log has as many batches: a [`Chain`] begins at a batch's number times 2^20.
+/// Larger batch sequence numbers are invalid: a [`Chain`] starts at the sequence number times 2^20.
 const SEQUENCE_MAX: u64 = 1 << 43;
 
 const SEGMENT_MAGIC: [u8; 8] = *b"KOTOWAL\0";
@@ -52,7 +51,7 @@ pub const fn aligned(length: usize) -> usize {
     length.div_ceil(ALIGNMENT) * ALIGNMENT
 }
 
-/// What makes checksums belong to one segment of one log.
+/// The checksum seed that binds a structure to one segment of one log.
 #[derive(Clone, Debug)]
 pub struct Seal {
     seeded: crc32fast::Hasher,
@@ -90,22 +89,22 @@ pub fn payload_checksum(payload: &[u8]) -> u32 {
 pub struct SegmentEnd {
     /// The segment.
     pub segment: SegmentNumber,
-    /// Behind its last batch.
+    /// The end offset of its last batch.
     pub offset: u64,
-    /// Its last batch.
+    /// The sequence number of its last batch.
     pub sequence: BatchSequence,
 }
 
-/// What a segment says of itself.
+/// The header of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
     /// The log it is part of.
     pub log: LogId,
     /// Its number.
     pub segment: SegmentNumber,
-    /// The oldest segment that was needed when it began: older ones may be gone.
+    /// The oldest segment that was needed when this one was created. Older ones may have been deleted.
     pub oldest: SegmentNumber,
-    /// The life of the node it was written in.
+    /// The boot epoch in which it was written.
     pub boot: BootEpoch,
     /// Its length in bytes.
     pub length: u64,
@@ -114,28 +113,27 @@ pub struct SegmentHeader {
 }
 
 impl SegmentEnd {
-    /// Whether a segment can end there. What has a right checksum and says what no writer says is damaged
-    /// like any other.
-    pub(super) fn is_possible(self) -> bool {
+    /// Whether the values are in range. Out-of-range values count as corruption even under a valid checksum.
+    pub(super) fn is_valid(self) -> bool {
         self.offset <= u64::from(u32::MAX) && self.sequence.0 <= SEQUENCE_MAX
     }
 }
 
-/// Why bytes are no segment header.
+/// Why a segment header cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderError {
-    /// They are damaged, or something else.
+    /// The bytes are corrupt, or not a header.
     Invalid,
-    /// They are of a format this code does not know.
+    /// The format version is unknown.
     Version(u32),
 }
 
 impl SegmentHeader {
-    /// The bytes of the header. Magic, version and checksum keep their places in every version.
+    /// Encodes the header. Magic, version and checksum are at the same offsets in every version.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
-        let mut at = Put(&mut bytes, 0);
+        let mut at = Cursor(&mut bytes, 0);
         at.put(&SEGMENT_MAGIC);
         at.put(&FORMAT_VERSION.to_le_bytes());
         at.put(&[0; 4]);
@@ -157,7 +155,7 @@ impl SegmentHeader {
     /// Reads one copy of the header.
     ///
     /// # Errors
-    /// Where the bytes are none.
+    /// If the bytes are not a valid header of this version.
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, HeaderError> {
         let checksum = u32_at(bytes, 12);
         if bytes[..8] != SEGMENT_MAGIC || checksum != Self::checksum(bytes) {
@@ -182,15 +180,15 @@ impl SegmentHeader {
             length: u64_at(bytes, 48),
             previous: (previous.segment.0 > 0).then_some(previous),
         };
-        if header.is_possible() { Ok(header) } else { Err(HeaderError::Invalid) }
+        if header.is_valid() { Ok(header) } else { Err(HeaderError::Invalid) }
     }
 
-    fn is_possible(&self) -> bool {
-        // Another segment can follow, and the numbers before this one are before it.
+    fn is_valid(&self) -> bool {
+        // The next segment number must not overflow, and the segments referred to must not be newer.
         self.segment.0 < u32::MAX
             && self.oldest <= self.segment
             && self.boot.0 <= NUMBER_MAX
-            && self.previous.is_none_or(|end| end.segment < self.segment && end.is_possible())
+            && self.previous.is_none_or(|end| end.segment < self.segment && end.is_valid())
     }
 
     fn checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
@@ -201,28 +199,29 @@ impl SegmentHeader {
     }
 }
 
-/// A completed batch, written down together with the next one, behind its last byte. The batch after that takes its place.
+/// A completion mark, which proves that a batch was flushed. It is written with the next batch, just after that batch's last
+/// byte, and the batch after that overwrites it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// The batch.
     pub sequence: BatchSequence,
-    /// Behind its last byte.
+    /// The batch's end offset.
     pub end: u64,
 }
 
 impl Mark {
-    /// Where the mark of this batch is written when no other one follows.
+    /// The fixed slot for this mark, used when no batch follows.
     #[must_use]
     pub const fn offset(self) -> u64 {
         MARK_OFFSETS[(self.sequence.0 % 2) as usize]
     }
 
-    /// Whether one may begin like this: a look that costs nothing.
-    pub(super) fn may_stand(bytes: &[u8]) -> bool {
+    /// A cheap check of the magic number, before decoding.
+    pub(super) fn has_magic(bytes: &[u8]) -> bool {
         bytes.starts_with(&MARK_MAGIC.to_le_bytes())
     }
 
-    /// The bytes of the mark at `offset`.
+    /// Encodes the mark for writing at `offset`.
     #[must_use]
     pub fn encode(self, offset: u64, seal: &Seal) -> [u8; MARK_BYTES] {
         let mut bytes = [0; MARK_BYTES];
@@ -233,7 +232,7 @@ impl Mark {
         bytes
     }
 
-    /// Reads a mark that stands at `offset`.
+    /// Decodes a mark that was read from `offset`.
     #[must_use]
     pub fn decode(bytes: &[u8], offset: u64, seal: &Seal) -> Option<Self> {
         let bytes = sealed_at_4(bytes, MARK_BYTES, MARK_MAGIC, offset, seal)?;
@@ -242,26 +241,26 @@ impl Mark {
     }
 }
 
-/// What comes before the records of a batch.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Its number.
+    /// The batch's sequence number.
     pub sequence: BatchSequence,
-    /// The life of the node it was written in.
+    /// The boot epoch in which it was written.
     pub boot: BootEpoch,
     /// Length of all records in bytes.
     pub body_bytes: u32,
-    /// How many records.
+    /// The number of records.
     pub records: u32,
 }
 
 impl BatchHeader {
-    /// Whether one may begin like this: a look that costs nothing.
-    pub(super) fn may_stand(bytes: &[u8]) -> bool {
+    /// A cheap check of the magic number, before decoding.
+    pub(super) fn has_magic(bytes: &[u8]) -> bool {
         bytes.starts_with(&BATCH_MAGIC.to_le_bytes())
     }
 
-    /// Writes the header over the first bytes of `batch`, which will stand at `offset`.
+    /// Writes the header over the first bytes of `batch`, which will be written at `offset`.
     pub fn encode(&self, offset: u64, seal: &Seal, batch: &mut [u8]) {
         let bytes = &mut batch[..BATCH_HEADER_BYTES];
         bytes.fill(0);
@@ -274,7 +273,7 @@ impl BatchHeader {
         seal_at_4(seal, offset, bytes);
     }
 
-    /// Reads a header that stands at `offset`.
+    /// Decodes a header that was read from `offset`.
     #[must_use]
     pub fn decode(bytes: &[u8], offset: u64, seal: &Seal) -> Option<Self> {
         let bytes = sealed_at_4(bytes, BATCH_HEADER_BYTES, BATCH_MAGIC, offset, seal)?;
@@ -288,13 +287,13 @@ impl BatchHeader {
     }
 }
 
-/// The place of a record among the records of its group. Begins with a number above every earlier
-/// one when the group begins anew, and grows by one.
+/// A record's sequence number within its group, which exposes lost records. It increases by one per record. A recreated group
+/// starts above all its earlier numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Chain(pub u64);
 
 impl Chain {
-    /// The first number of a group that begins in this batch. A batch holds fewer than 2^20 records.
+    /// The first number of a group that is created in this batch. A batch holds fewer than 2^20 records.
     #[must_use]
     pub const fn beginning(sequence: BatchSequence) -> Self {
         Self(sequence.0 << 20)
@@ -307,23 +306,22 @@ impl Chain {
     }
 }
 
-/// What a record says.
+/// The type and fixed fields of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordKind {
     /// An entry. Its payload follows.
     Entry(Position, EntryKind),
     /// Term, vote and promise.
     HardState(HardState),
-    /// Entries from this index on are void.
+    /// Deletes the entries from this index on.
     Truncate(Index),
-    /// A snapshot took the place of the log up to here. The configuration follows.
+    /// A snapshot replaces the log up to this position. The payload is the configuration.
     Install(Position),
-    /// The log is no longer needed up to here. The configuration follows.
+    /// The log is compacted up to this position. The payload is the configuration.
     Purge(Position),
-    /// Everything of the group is forgotten.
+    /// Deletes the group.
     Remove,
-    /// The state of the group when its segment began, with its last position. A
-    /// [`Checkpoint`] follows.
+    /// The group's state at the start of a segment, with its last position. The payload is a [`Checkpoint`].
     Checkpoint(Position),
 }
 
@@ -336,11 +334,11 @@ const FLAGS_KNOWN: u16 = FLAG_FIRST | FLAG_VOTE;
 pub struct RecordHeader {
     /// The group.
     pub group: GroupId,
-    /// What it says.
+    /// The record's type and fixed fields.
     pub kind: RecordKind,
-    /// Its place among the group's records.
+    /// The record's sequence number within its group.
     pub chain: Chain,
-    /// Whether the group begins anew with this record.
+    /// Whether this record creates or recreates the group.
     pub first: bool,
     /// Length of the payload in bytes.
     pub payload_bytes: u32,
@@ -355,7 +353,7 @@ impl RecordHeader {
         aligned(RECORD_HEADER_BYTES + self.payload_bytes as usize)
     }
 
-    /// Appends the header; the record will stand at `offset` of the segment.
+    /// Appends the header of a record that will be written at `offset` of the segment.
     pub fn encode(&self, offset: u64, seal: &Seal, into: &mut Vec<u8>) {
         let (code, entry_code, position, flags) = self.kind.parts();
         let flags = flags | if self.first { FLAG_FIRST } else { 0 };
@@ -369,23 +367,23 @@ impl RecordHeader {
         bytes[24..32].copy_from_slice(&position.term.0.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.chain.0.to_le_bytes());
         bytes[40..44].copy_from_slice(&self.payload_checksum.to_le_bytes());
-        bytes[44..48].copy_from_slice(&promise_to_number(self.kind.promise()).to_le_bytes());
+        bytes[44..48].copy_from_slice(&encode_promise(self.kind.promise()).to_le_bytes());
         let checksum = seal.checksum(offset, &bytes[4..]);
         bytes[..4].copy_from_slice(&checksum.to_le_bytes());
         into.extend_from_slice(&bytes);
     }
 
-    /// Reads a header that stands at `offset`.
+    /// Decodes a header that was read from `offset`.
     #[must_use]
     pub fn decode(bytes: &[u8], offset: u64, seal: &Seal) -> Option<Self> {
         let bytes = bytes.get(..RECORD_HEADER_BYTES)?;
-        // A cheap look first: recovery tries this at every place behind a damage.
+        // Check the kind before the checksum: recovery tries every aligned offset in a damaged range.
         if !(1..=7).contains(&bytes[4]) || u32_at(bytes, 0) != seal.checksum(offset, &bytes[4..]) {
             return None;
         }
         let flags = u16::from_le_bytes([bytes[6], bytes[7]]);
         let position = Position::new(Index(u64_at(bytes, 16)), Term(u64_at(bytes, 24)));
-        let kind = RecordKind::of_parts(bytes[4], bytes[5], position, flags, u32_at(bytes, 44))?;
+        let kind = RecordKind::from_parts(bytes[4], bytes[5], position, flags, u32_at(bytes, 44))?;
         Some(Self {
             group: GroupId(u32_at(bytes, 8)),
             kind,
@@ -427,13 +425,13 @@ impl RecordKind {
         }
     }
 
-    fn of_parts(code: u8, entry_code: u8, position: Position, flags: u16, promise: u32) -> Option<Self> {
+    fn from_parts(code: u8, entry_code: u8, position: Position, flags: u16, promise: u32) -> Option<Self> {
         if flags & !FLAGS_KNOWN != 0 {
             return None;
         }
-        // Where a vote stands, the index is a replica's id, which a remote chose.
+        // In a hard state, the index field holds the vote: a remote replica's id, which may have any value.
         let index = if code == 2 { Index::ZERO } else { position.index };
-        possible(Position { index, ..position })?;
+        valid_position(Position { index, ..position })?;
         Some(match (code, entry_code) {
             (1, 0) => Self::Entry(position, EntryKind::Normal),
             (1, 1) => Self::Entry(position, EntryKind::Empty),
@@ -441,7 +439,7 @@ impl RecordKind {
             (2, 0) => Self::HardState(HardState {
                 term: position.term,
                 vote: (flags & FLAG_VOTE != 0).then_some(ReplicaId(position.index.0)),
-                promise: promise_of_number(promise)?,
+                promise: decode_promise(promise)?,
             }),
             (3, 0) => Self::Truncate(position.index),
             (4, 0) => Self::Install(position),
@@ -453,7 +451,7 @@ impl RecordKind {
     }
 }
 
-/// The bytes of a configuration; none stand for the empty one of a group without a beginning.
+/// Encodes a configuration. The default one, of an uninitialized group, encodes as no bytes.
 #[must_use]
 pub fn encode_configuration(configuration: &Configuration) -> Vec<u8> {
     if *configuration == Configuration::default() { Vec::new() } else { configuration.encode() }
@@ -465,17 +463,16 @@ pub fn decode_configuration(bytes: &[u8]) -> Option<Configuration> {
     if bytes.is_empty() { Some(Configuration::default()) } else { Configuration::decode(bytes).ok() }
 }
 
-/// The state of a group when a segment began.
+/// A group's state at the start of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// Term, vote and promise.
     pub hard_state: HardState,
     /// Where the group's log begins.
     pub start: SnapshotMeta,
-    /// Whether all its entries follow in the same batch, so that none before them is needed.
+    /// Whether all the group's entries are rewritten in the same batch, so that it needs no earlier segment.
     pub entries_follow: bool,
-    /// What is known to be damaged: code, segment, offset, first and last index (see
-    /// [`Damage`](super::Damage)).
+    /// Known damage, as kind, segment, offset, first index and last index (see [`Damage`](super::Damage)).
     pub damage: Option<[u64; 5]>,
 }
 
@@ -491,7 +488,7 @@ impl Checkpoint {
         let flags = if self.hard_state.vote.is_some() { Self::VOTE } else { 0 }
             | if self.entries_follow { Self::ENTRIES_FOLLOW } else { 0 }
             | if self.damage.is_some() { Self::DAMAGED } else { 0 };
-        let flags = flags | u64::from(promise_to_number(self.hard_state.promise)) << 32;
+        let flags = flags | u64::from(encode_promise(self.hard_state.promise)) << 32;
         let [d0, d1, d2, d3, d4] = self.damage.unwrap_or_default();
         let vote = self.hard_state.vote.map_or(0, |replica| replica.0);
         let position = self.start.position;
@@ -509,7 +506,7 @@ impl Checkpoint {
         let number = |slot: usize| u64_at(fixed, slot * 8);
         let flags = number(0);
         let vote = (flags & Self::VOTE != 0).then_some(ReplicaId(number(2)));
-        let position = possible(Position::new(Index(number(3)), Term(number(4))))?;
+        let position = valid_position(Position::new(Index(number(3)), Term(number(4))))?;
         if number(1) > NUMBER_MAX {
             return None;
         }
@@ -518,7 +515,7 @@ impl Checkpoint {
             hard_state: HardState {
                 term: Term(number(1)),
                 vote,
-                promise: promise_of_number(u32_at(fixed, 4))?,
+                promise: decode_promise(u32_at(fixed, 4))?,
             },
             start: SnapshotMeta { position, configuration: decode_configuration(configuration)? },
             entries_follow: flags & Self::ENTRIES_FOLLOW != 0,
@@ -536,23 +533,23 @@ pub struct Mirror {
     pub record: u64,
     /// The group.
     pub group: GroupId,
-    /// The record's place among the group's records.
+    /// That record's sequence number within its group.
     pub chain: Chain,
-    /// Whether the group begins anew with that record.
+    /// Whether that record creates or recreates the group.
     pub first: bool,
-    /// Length of that record's payload in bytes: none for a hard state, some for a checkpoint.
+    /// Length of that record's payload in bytes: zero for a hard state, nonzero for a checkpoint.
     pub payload_bytes: u32,
-    /// What both copies say.
+    /// The hard state.
     pub hard_state: HardState,
 }
 
 impl Mirror {
-    /// Whether one may begin like this: a look that costs nothing.
-    pub(super) fn may_stand(bytes: &[u8]) -> bool {
+    /// A cheap check of the magic number, before decoding.
+    pub(super) fn has_magic(bytes: &[u8]) -> bool {
         bytes.starts_with(&MIRROR_MAGIC.to_le_bytes())
     }
 
-    /// The bytes of the mirror at `offset`.
+    /// Encodes the mirror for writing at `offset`.
     #[must_use]
     pub fn encode(&self, offset: u64, seal: &Seal) -> [u8; MIRROR_BYTES] {
         let flags = if self.hard_state.vote.is_some() { FLAG_VOTE } else { 0 }
@@ -567,12 +564,12 @@ impl Mirror {
         bytes[40..48].copy_from_slice(&self.hard_state.vote.map_or(0, |vote| vote.0).to_le_bytes());
         bytes[48..56].copy_from_slice(&self.chain.0.to_le_bytes());
         bytes[56..60].copy_from_slice(&self.payload_bytes.to_le_bytes());
-        bytes[60..64].copy_from_slice(&promise_to_number(self.hard_state.promise).to_le_bytes());
+        bytes[60..64].copy_from_slice(&encode_promise(self.hard_state.promise).to_le_bytes());
         seal_at_4(seal, offset, &mut bytes);
         bytes
     }
 
-    /// Reads a mirror that stands at `offset`.
+    /// Decodes a mirror that was read from `offset`.
     #[must_use]
     pub fn decode(bytes: &[u8], offset: u64, seal: &Seal) -> Option<Self> {
         let bytes = sealed_at_4(bytes, MIRROR_BYTES, MIRROR_MAGIC, offset, seal)?;
@@ -591,24 +588,24 @@ impl Mirror {
             hard_state: HardState {
                 term: Term(u64_at(bytes, 32)),
                 vote,
-                promise: promise_of_number(u32_at(bytes, 60))?,
+                promise: decode_promise(u32_at(bytes, 60))?,
             },
         })
     }
 }
 
-/// Milliseconds; zero where nothing is promised.
-fn promise_to_number(promise: Option<Promise>) -> u32 {
+/// The promise in milliseconds, or zero for none.
+fn encode_promise(promise: Option<Promise>) -> u32 {
     promise.map_or(0, Promise::millis)
 }
 
-/// None where nobody promises for so long.
-fn promise_of_number(millis: u32) -> Option<Option<Promise>> {
+/// The outer `None` means that the duration is out of range.
+fn decode_promise(millis: u32) -> Option<Option<Promise>> {
     if millis == 0 { Some(None) } else { Promise::from_millis(millis).map(Some) }
 }
 
-/// The position, where a log can reach it.
-fn possible(position: Position) -> Option<Position> {
+/// Returns the position if its index and term are in range.
+fn valid_position(position: Position) -> Option<Position> {
     (position.index.0 <= NUMBER_MAX && position.term.0 <= NUMBER_MAX).then_some(position)
 }
 
@@ -618,7 +615,7 @@ pub(super) fn seal_at_4(seal: &Seal, offset: u64, bytes: &mut [u8]) {
     bytes[4..8].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// The first `length` bytes, if they have this magic and their checksum.
+/// Returns the first `length` bytes if their magic number and checksum are valid.
 pub(super) fn sealed_at_4<'a>(
     bytes: &'a [u8],
     length: usize,
@@ -639,10 +636,10 @@ pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(core::array::from_fn(|byte| bytes[at + byte]))
 }
 
-/// Fills an array from its beginning.
-struct Put<'a>(&'a mut [u8], usize);
+/// A cursor that writes into a slice.
+struct Cursor<'a>(&'a mut [u8], usize);
 
-impl Put<'_> {
+impl Cursor<'_> {
     fn put(&mut self, bytes: &[u8]) {
         self.0[self.1..self.1 + bytes.len()].copy_from_slice(bytes);
         self.1 += bytes.len();

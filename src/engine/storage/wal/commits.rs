@@ -66,7 +66,7 @@ impl CommitFiles {
     /// Durably replaces the stored points.
     ///
     /// # Errors
-    /// Where the disk fails or is full. The previous points remain, and a retry is safe: it writes all bytes again.
+    /// If the disk fails or is full. The previous points remain, and a retry is safe: it writes all bytes again.
     pub fn store(&mut self, disk: &mut impl Disk, points: &CommitPoints) -> Result<(), DiskError> {
         let sequence = self.sequence.wrapping_add(1);
         let slot = usize::from(sequence % 2 == 1);

@@ -1,9 +1,8 @@
-//! Up to where a log is on disk, said once more outside its segments.
+//! The flush note: a durable high-water mark, kept in a file outside the segments.
 //!
-//! The end of a log that a crash tore and one that the disk lost look alike: there is nothing. What tells them
-//! apart must stand elsewhere, so the writer notes after each flush how far it got. The note itself is
-//! flushed only when a segment begins: after a kill it is exact, after a power failure it may be old. It is
-//! never ahead, because it is written only when what it speaks of is durable.
+//! A tail torn by a crash and a tail lost by the disk look the same. To tell them apart, the writer records its position after
+//! each flush. The note itself is flushed only at segment rotation, so it is exact after a process crash and may be stale after a
+//! power failure. It is never ahead, because it is written only once the batch is durable.
 
 use super::{
     BatchSequence, BootEpoch, DiskError, LogId, ReadDisk, SegmentNumber,
@@ -14,19 +13,19 @@ use super::{
 pub const FLUSHED_FILE: &str = "flushed";
 /// Length of a note.
 pub const FLUSHED_BYTES: usize = 64;
-/// Where the notes of even and odd batches stand: while one is written, the other one is whole.
+/// Offsets of the slots for even and odd batches. A torn write leaves the other slot intact.
 pub const FLUSHED_OFFSETS: [u64; 2] = [0, 4096];
 /// Length of the file.
 pub const FLUSHED_FILE_BYTES: u64 = 8192;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"KDBf");
 
-/// Everything up to here was flushed with success.
+/// A flush note: the log is durable up to this point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flushed {
     /// The log.
     pub log: LogId,
-    /// The life in which it was.
+    /// The boot epoch of the flush.
     pub boot: BootEpoch,
     /// The last batch, and where it ends.
     pub end: SegmentEnd,
@@ -39,7 +38,7 @@ impl Flushed {
         FLUSHED_OFFSETS[(self.end.sequence.0 % 2) as usize]
     }
 
-    /// The bytes of the note in its place.
+    /// Encodes the note for its slot.
     #[must_use]
     pub fn encode(&self) -> [u8; FLUSHED_BYTES] {
         let mut bytes = [0; FLUSHED_BYTES];
@@ -53,7 +52,7 @@ impl Flushed {
         bytes
     }
 
-    /// Reads the note that stands at `offset`.
+    /// Decodes a note that was read from `offset`.
     #[must_use]
     pub fn decode(bytes: &[u8; FLUSHED_BYTES], offset: u64) -> Option<Self> {
         let mut log = LogId([0; 16]);
@@ -63,9 +62,9 @@ impl Flushed {
         let end =
             SegmentEnd { segment, offset: u64_at(bytes, 40), sequence: BatchSequence(u64_at(bytes, 48)) };
         let flushed = Self { log, boot: BootEpoch(u64_at(bytes, 32)), end };
-        // Another segment can follow.
-        let is_possible = segment.0 < u32::MAX && flushed.boot.0 <= NUMBER_MAX && end.is_possible();
-        is_possible.then_some(flushed)
+        // The next segment number must not overflow.
+        let is_valid = segment.0 < u32::MAX && flushed.boot.0 <= NUMBER_MAX && end.is_valid();
+        is_valid.then_some(flushed)
     }
 
     /// The newest note that can be read, if there is one.

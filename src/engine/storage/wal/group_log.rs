@@ -1,9 +1,8 @@
-//! One group's log, for whoever embeds the core in a program of its own.
+//! A blocking log store for a single Raft group, for programs that embed the consensus core.
 //!
-//! The core names entries and chunks of snapshots; their bytes are with the embedder. A [`GroupLog`] keeps them for the time
-//! of one input, writes them where a [`WritePlan`] wants them, and packs them beside the messages that are about them.
-//! Everything here waits for the disk. A program with many groups, or one that must not wait, uses the parts that this is
-//! made of: [`WalWriter`], [`LogIndex`], [`Packet`].
+//! The core refers to entries and snapshot chunks but never holds their bytes. A [`GroupLog`] keeps the bytes while one input is
+//! handled, writes them as a [`WritePlan`] directs, and attaches them to outgoing messages. Its calls block on the disk. A
+//! program with many groups, or one that must not block, uses its parts directly: [`WalWriter`], [`LogIndex`] and [`Packet`].
 
 use alloc::{collections::BTreeSet, format, string::ToString as _, vec, vec::Vec};
 use core::mem::take;
@@ -22,14 +21,14 @@ use super::{
 
 /// The only group of such a log.
 const GROUP: GroupId = GroupId(1);
-/// What an input names its payload by: there is one at a time.
+/// The id of the current input's payload. There is only one at a time.
 const HELD: PayloadId = PayloadId(0);
-/// Bytes of entries that stay in memory when they are written and applied.
+/// The cache budget for entries that are durable and applied, in bytes.
 const CACHE_BYTES: u64 = 4 << 20;
 
 impl RecoveredGroup {
-    /// What the group's replica restarts from, with a state machine that holds the effect of the entries up to `applied`. It
-    /// is damaged where the log is, until [`WalWriter::mend`] says that only entries are lost.
+    /// The state from which the replica restarts, given a state machine that has applied the entries up to `applied`. Any damage
+    /// marks it as damaged, until [`WalWriter::mend`] confirms that only payloads are lost.
     #[must_use]
     pub fn restored(&self, applied: Index) -> Restored {
         Restored {
@@ -43,7 +42,7 @@ impl RecoveredGroup {
     }
 
     /// [`Restored::runs`] with these entries marked as damaged.
-    fn runs_marking(&self, damaged: &BTreeSet<Index>) -> Vec<(Position, u64)> {
+    fn runs_with_damage(&self, damaged: &BTreeSet<Index>) -> Vec<(Position, u64)> {
         let (mut runs, mut first) = (Vec::new(), self.index.base().index.next());
         for run in &self.runs {
             let mut left = run.bytes;
@@ -62,8 +61,8 @@ impl RecoveredGroup {
 }
 
 impl GroupWrite {
-    /// What the log has to hold before a replica starts that begins with `first` and not with a log of its own: a
-    /// [founder](Restored::founder), or one that joins.
+    /// The write that initializes the log of a new replica from `first`, for a [founder](Restored::founder) or a joining replica.
+    /// It must be durable before the replica starts.
     #[must_use]
     pub fn beginning(group: GroupId, first: &Restored) -> Self {
         let install = Some(&first.start).filter(|start| start.position.index > Index::ZERO).cloned();
@@ -102,12 +101,12 @@ impl GroupWrite {
     }
 }
 
-/// Bytes that a message is about and that cannot be read: it is not sent. [`Input::from`] says so to the replica.
+/// A message cannot be sent because its payload cannot be read. [`Input::from`] reports this to the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreadable {
-    /// Whom the message is for.
+    /// The recipient.
     pub to: ReplicaId,
-    /// The first entry of it, or the index of the snapshot.
+    /// The index of the message's first entry, or of the snapshot.
     pub index: Index,
 }
 
@@ -117,7 +116,7 @@ impl From<Unreadable> for Input {
     }
 }
 
-/// The log of a replica, and the bytes of the input that it handles.
+/// A replica's log, and the payload of the input being handled.
 #[derive(Debug)]
 pub struct GroupLog<D: Disk> {
     wal: WalWriter<D>,
@@ -125,19 +124,19 @@ pub struct GroupLog<D: Disk> {
     boot: BootEpoch,
     lacking: BTreeSet<Index>,
     held: Payload,
-    /// The last entry that was handed out to be applied.
+    /// The last entry returned for applying.
     handed: Index,
 }
 
 impl<D: Disk> GroupLog<D> {
-    /// Opens the log on a disk, or begins it, and says what its replica starts from. On a new disk that is `first`:
-    /// [`Restored::founder`] for the first members of a group, [`Restored::default`] for one that joins.
+    /// Opens or creates the log, and returns the replica's initial state. For a new log that is `first`: [`Restored::founder`]
+    /// for a group's initial members, or [`Restored::default`] for a joining replica.
     ///
-    /// This call takes the state machine to be where the log begins, which after a [purge](Self::purge) is not the empty
-    /// state. Prefer [`open_at`](Self::open_at), which lets that be checked.
+    /// This assumes that the state machine is at the start of the log, which after a [purge](Self::purge) is not the empty state.
+    /// Prefer [`open_at`](Self::open_at), which lets the core check that.
     ///
     /// # Errors
-    /// Where the disk fails, or holds something else.
+    /// If the disk fails, or does not hold a valid log.
     pub fn open(disk: D, options: WalOptions, first: Restored) -> Result<(Self, Restored), OpenError> {
         let (mut wal, recovery) = WalWriter::open(disk, options)?;
         let mut index = LogIndex::of_recovery(&recovery, CACHE_BYTES);
@@ -145,9 +144,9 @@ impl<D: Disk> GroupLog<D> {
         match recovery.groups.get(&GROUP) {
             Some(found) => {
                 restored = found.restored(found.start.position.index);
-                // Where only entries are lost, the log takes writes again: others have them.
+                // If only payloads are lost, the log accepts writes again, because other replicas can supply them.
                 if let Some(lost) = wal.mend(GROUP) {
-                    restored.runs = found.runs_marking(&lost);
+                    restored.runs = found.runs_with_damage(&lost);
                     (restored.damaged, lacking) = (false, lost);
                 }
             }
@@ -168,12 +167,12 @@ impl<D: Disk> GroupLog<D> {
         Ok((Self { wal, index, boot: recovery.boot, lacking, held: Payload::None, handed }, restored))
     }
 
-    /// [`open`](Self::open) beside a state machine that has applied the entries up to `applied`; zero for an empty one.
-    /// [`Replica::recover`](kotoba_consensus::raft::Replica::recover) then refuses a state that is behind the purged log or ahead of
-    /// its end, and [`committed`](Self::committed) continues after `applied`.
+    /// Like [`open`](Self::open), for a state machine that has applied the entries up to `applied`; zero for an empty one.
+    /// [`Replica::recover`](kotoba_consensus::raft::Replica::recover) then refuses a state that is behind the purged log or ahead
+    /// of its end, and [`committed`](Self::committed) continues after `applied`.
     ///
     /// # Errors
-    /// Where the disk fails, or holds something else.
+    /// If the disk fails, or does not hold a valid log.
     pub fn open_at(
         disk: D,
         options: WalOptions,
@@ -187,26 +186,26 @@ impl<D: Disk> GroupLog<D> {
     }
 
     /// The term of the entry at `index`, of whatever kind; `None` outside the log. A proposal took effect if its index is
-    /// committed with the term that it was appended in. If a snapshot has taken its place, the outcome is unknown.
+    /// committed with the term that it was appended in. If a snapshot has replaced it, the outcome is unknown.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.index.term_at(GROUP, index)
     }
 
-    /// How often this log was opened, for [`Settings`](kotoba_consensus::raft::Settings).
+    /// The boot epoch (the number of times the log was opened), for [`Settings`](kotoba_consensus::raft::Settings).
     #[must_use]
     pub const fn boot(&self) -> BootEpoch {
         self.boot
     }
 
-    /// Entries whose bytes the disk has lost; nearly always none. They are marked in what `open` returns, so the replica
-    /// fetches them from others.
+    /// The entries whose payloads are lost, normally none. They are marked in the state that `open` returns, so the replica
+    /// refetches them from its peers.
     #[must_use]
     pub const fn lacking(&self) -> &BTreeSet<Index> {
         &self.lacking
     }
 
-    /// The state machine holds the effect of every entry up to this one already.
+    /// Records that the state machine has already applied the entries up to `applied`.
     pub fn resume(&mut self, applied: Index) {
         self.handed = applied;
         self.index.applied(GROUP, applied);
@@ -221,16 +220,16 @@ impl<D: Disk> GroupLog<D> {
         Input::Propose(Proposal { count, bytes, payload: HELD })
     }
 
-    /// The input that a packet of another replica stands for.
+    /// Decodes a packet from another replica into an input.
     ///
     /// # Errors
-    /// Where it is not well formed. Drop it: the sender repeats what still matters.
+    /// If the packet is malformed. Drop it: the sender retransmits what is still needed.
     pub fn receive(&mut self, packet: impl Into<Bytes>) -> Result<Input, MessageError> {
         let Packet { message, payload } = Packet::decode(packet.into())?;
         if let (Body::Append(append), Payload::Entries(entries)) = (&message.body, &payload)
             && !self.index.fits(GROUP, &append.entries, entries.iter().map(|(_, bytes)| bytes))
         {
-            // What takes the place of lost entries must be those.
+            // A refetched entry must match the checksum of the lost one.
             return Err(MessageError::Entries);
         }
         let named = (payload != Payload::None).then_some(HELD);
@@ -238,11 +237,10 @@ impl<D: Disk> GroupLog<D> {
         Ok(Input::Message { message, payload: named })
     }
 
-    /// A message with the entries that it is about, as bytes for the network. A chunk of a snapshot is packed by whoever has
-    /// built it: [`Packet`].
+    /// Encodes a message and its entries for the network. The code that builds a snapshot encodes its chunks with [`Packet`].
     ///
     /// # Errors
-    /// Where they cannot be read.
+    /// If the entries cannot be read.
     pub fn pack(&self, message: &Message) -> Result<Vec<u8>, Unreadable> {
         let payload = match &message.body {
             Body::Append(append) if !append.entries.is_empty() => {
@@ -251,7 +249,7 @@ impl<D: Disk> GroupLog<D> {
                 let entries = gathered.map_err(|_| Unreadable { to: message.to, index: first })?;
                 Payload::Entries(entries.into_iter().map(|entry| (entry.kind, entry.payload)).collect())
             }
-            // Whoever builds snapshots packs their parts: this knows the log only.
+            // The log has no snapshot data.
             Body::SnapshotChunk(chunk) => {
                 return Err(Unreadable { to: message.to, index: chunk.snapshot.meta.position.index });
             }
@@ -260,7 +258,7 @@ impl<D: Disk> GroupLog<D> {
         Ok(Packet { message: message.clone(), payload }.encode())
     }
 
-    /// The bytes of the chunk of a snapshot that [`Output::StoreChunk`](kotoba_consensus::raft::Output::StoreChunk) is about.
+    /// Takes the snapshot chunk that [`Output::StoreChunk`](kotoba_consensus::raft::Output::StoreChunk) refers to.
     pub fn chunk(&mut self) -> Bytes {
         match take(&mut self.held) {
             Payload::Chunk(bytes) => bytes,
@@ -268,12 +266,12 @@ impl<D: Disk> GroupLog<D> {
         }
     }
 
-    /// Carries out a write. When it returns, the write is durable:
-    /// [`Replica::written`](kotoba_consensus::raft::Replica::written) may be told its token at once. Where the plan
-    /// [installs](WritePlan::install) a snapshot, the state machine takes it between the two.
+    /// Performs a write and returns once it is durable, so its token can be passed straight to
+    /// [`Replica::written`](kotoba_consensus::raft::Replica::written). If the plan [installs](WritePlan::install) a snapshot, the
+    /// state machine must load it between the two calls.
     ///
     /// # Errors
-    /// Where the disk fails or is full: what [`Input::Persisted`] is to say.
+    /// If the disk fails or is full. Report the error with [`Input::Persisted`].
     pub fn write(&mut self, plan: WritePlan) -> Result<WriteToken, WriteError> {
         let token = plan.token;
         let write = GroupWrite::of_plan(GROUP, plan, || match take(&mut self.held) {
@@ -283,22 +281,22 @@ impl<D: Disk> GroupLog<D> {
         if let Some(meta) = &write.install {
             self.handed = meta.position.index;
         }
-        self.carry_out(write)?;
+        self.write_durably(write)?;
         Ok(token)
     }
 
-    /// Forgets the log up to where [`Output::Purge`](kotoba_consensus::raft::Output::Purge) says.
+    /// Compacts the log as [`Output::Purge`](kotoba_consensus::raft::Output::Purge) directs.
     ///
     /// # Errors
-    /// Where the disk fails or is full.
+    /// If the disk fails or is full.
     pub fn purge(&mut self, meta: SnapshotMeta) -> Result<(), WriteError> {
-        self.carry_out(GroupWrite { purge: Some(meta), ..GroupWrite::of(GROUP) })
+        self.write_durably(GroupWrite { purge: Some(meta), ..GroupWrite::of(GROUP) })
     }
 
     /// The commands up to [`Output::Commit`](kotoba_consensus::raft::Output::Commit) that were not handed out yet, in order.
     ///
     /// # Errors
-    /// Where they cannot be read.
+    /// If the entries cannot be read.
     pub fn committed(&mut self, upto: Index) -> Result<Vec<Entry>, GatherError> {
         if upto <= self.handed {
             return Ok(Vec::new());
@@ -313,12 +311,12 @@ impl<D: Disk> GroupLog<D> {
     /// Closes the log. Returns its disk.
     ///
     /// # Errors
-    /// Where the disk fails.
+    /// If the disk fails.
     pub fn close(self) -> Result<D, WriteError> {
         self.wal.close()
     }
 
-    fn carry_out(&mut self, write: GroupWrite) -> Result<(), WriteError> {
+    fn write_durably(&mut self, write: GroupWrite) -> Result<(), WriteError> {
         self.index.submitted(&write);
         let receipt = self.wal.write(&[write])?;
         self.index.written(&receipt);

@@ -1,4 +1,4 @@
-//! Where each entry of a group's log is: its term, and its record's place on disk.
+//! The in-memory index of a group's log: each entry's term and the location of its record.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -10,7 +10,7 @@ use kotoba_consensus::raft::{Index, Position, Term};
 
 use super::{RecoveredRun, SegmentNumber, codec::payload_checksum};
 
-/// The place of an entry's record.
+/// The location of an entry's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Place {
     /// The segment file; none while the record is not known to be durable.
@@ -21,20 +21,19 @@ pub struct Place {
     pub length: u32,
 }
 
-/// The entries of one group behind its base, without their bytes. Terms are kept as runs, so an
-/// entry costs 16 bytes.
+/// The index of one group's entries after a base position. Terms are run-length encoded, so an entry costs 16 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryIndex {
     base: Position,
     /// The last position of each run of one term, ascending.
     terms: VecDeque<Position>,
     places: VecDeque<Place>,
-    /// Entries whose bytes are damaged, and the checksum that those must have which take their place.
+    /// Entries with corrupt payloads, and the checksum that each replacement must have.
     damaged: BTreeMap<Index, u32>,
 }
 
 impl EntryIndex {
-    /// No entries behind `base`.
+    /// An empty index that starts after `base`.
     #[must_use]
     pub fn new(base: Position) -> Self {
         Self { base, terms: VecDeque::new(), places: VecDeque::new(), damaged: BTreeMap::new() }
@@ -46,19 +45,19 @@ impl EntryIndex {
         self.base
     }
 
-    /// The last entry, or the base where there is none.
+    /// The last entry, or the base if the index is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.terms.back().copied().unwrap_or(self.base)
     }
 
-    /// How many entries.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
@@ -77,13 +76,13 @@ impl EntryIndex {
         self.terms.get(run).map(|run| run.term)
     }
 
-    /// Whether the entry at this position, or the base, is this one.
+    /// Whether an entry, or the base, has this index and term.
     #[must_use]
     pub fn holds(&self, position: Position) -> bool {
         self.term_at(position.index) == Some(position.term)
     }
 
-    /// The place of the entry at `index`.
+    /// The location of the entry at `index`.
     #[must_use]
     pub fn place(&self, index: Index) -> Option<Place> {
         self.slot(index).map(|slot| self.places[slot])
@@ -99,23 +98,23 @@ impl EntryIndex {
         self.places.push_back(place);
     }
 
-    /// Sets the place of an entry, where it is still the one meant.
+    /// Sets an entry's location, unless the entry has since been truncated or purged.
     pub fn locate(&mut self, position: Position, place: Place) {
         if position.index > self.base.index && self.holds(position) {
-            let slot = self.slot(position.index).expect("an entry that is held has a slot");
+            let slot = self.slot(position.index).expect("an indexed entry has a slot");
             self.places[slot] = place;
             self.damaged.remove(&position.index);
         }
     }
 
-    /// The bytes of an entry are damaged; whole, they have this checksum.
+    /// Marks an entry's payload as corrupt. `checksum` is that of the intact payload.
     pub(super) fn damage(&mut self, index: Index, checksum: u32) {
         if self.slot(index).is_some() {
             self.damaged.insert(index, checksum);
         }
     }
 
-    /// Whether these are the bytes of an entry, as far as is known: of one that is damaged, its checksum is.
+    /// Whether `payload` matches the checksum of a damaged entry. Any payload matches an undamaged one.
     pub(super) fn fits(&self, index: Index, payload: &[u8]) -> bool {
         self.damaged.get(&index).is_none_or(|checksum| *checksum == payload_checksum(payload))
     }
@@ -134,7 +133,7 @@ impl EntryIndex {
     /// Drops the entries from `from` on.
     pub fn truncate(&mut self, from: Index) {
         if from <= self.base.index {
-            // What lay before is not known here any more: only its index is.
+            // The term of the new base is unknown.
             *self = Self::new(Position::new(Index(from.0.saturating_sub(1)), Term(0)));
             return;
         }
@@ -159,8 +158,7 @@ impl EntryIndex {
         }
     }
 
-    /// Drops the entries up to `to` and makes it the base. Does nothing where the base is behind it
-    /// already.
+    /// Drops the entries up to `to` and makes it the base. Does nothing if the base is already past it.
     pub fn purge(&mut self, to: Position) {
         if to.index < self.base.index {
             return;
@@ -169,9 +167,9 @@ impl EntryIndex {
             *self = Self::new(to);
             return;
         }
-        let gone = usize::try_from(to.index.0 - self.base.index.0)
-            .expect("entries in memory are fewer than addresses");
-        self.places.drain(..gone);
+        let purged = usize::try_from(to.index.0 - self.base.index.0)
+            .expect("an in-memory entry count fits in usize");
+        self.places.drain(..purged);
         self.damaged = self.damaged.split_off(&to.index.next());
         while self.terms.front().is_some_and(|run| run.index <= to.index) {
             self.terms.pop_front();
@@ -192,7 +190,7 @@ impl EntryIndex {
         self.places.iter().map(|place| u64::from(place.length)).sum()
     }
 
-    /// Positions and places of the entries from `first` to `last`, both included.
+    /// The positions and locations of the entries in `first..=last`.
     pub fn range(&self, first: Index, last: Index) -> impl Iterator<Item = (Position, Place)> + '_ {
         let mut run = self.terms.partition_point(|run| run.index < first);
         let from = usize::try_from(first.0.saturating_sub(self.base.index.0 + 1)).unwrap_or(usize::MAX);
@@ -235,5 +233,5 @@ impl EntryIndex {
 /// The slot of an entry that is not before the base.
 fn slot_of(index: Index, base: Position) -> usize {
     let slot = index.0.saturating_sub(base.index.0).saturating_sub(1);
-    usize::try_from(slot).expect("entries in memory are fewer than addresses")
+    usize::try_from(slot).expect("an in-memory entry count fits in usize")
 }

@@ -1,10 +1,8 @@
-//! The driver's side of the log: recent entries in memory, the places of older ones.
+//! The entry cache and log index on the driver's side: recent entries in memory, and the disk locations of older ones.
 //!
-//! A [`LogIndex`] learns of a write twice: when it is [handed](LogIndex::submitted) to the writer,
-//! from when on its entries can be gathered, and when it is [durable](LogIndex::written), from when
-//! on they may be dropped from memory. Each group's cache is a suffix of its log. When all caches
-//! together exceed the budget, entries that are durable and applied go, the oldest first; entries
-//! that are not stay, and are bounded by the engine's own limits.
+//! A [`LogIndex`] sees each write twice. Once it is [submitted](LogIndex::submitted) its entries can be read, and once it is
+//! [durable](LogIndex::written) they can be evicted. Each group caches a suffix of its log. When the caches together exceed the
+//! budget, durable and applied entries are evicted, oldest first. Other entries stay, bounded by the engine's own limits.
 
 use alloc::{
     collections::{BTreeSet, VecDeque},
@@ -16,13 +14,13 @@ use kotoba_consensus::raft::{GroupMap, Index, Position, TermRuns};
 
 use super::{
     Damage, Entry, EntryIndex, GroupId, GroupWrite, Place, Recovery, SegmentNumber, WriteReceipt,
-    mending::mends,
+    repair::is_repair,
 };
 
-/// What an entry costs in memory besides its payload, in bytes.
+/// The memory overhead of a cached entry, in bytes.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
-/// Pieces of caches that are remembered before those that are gone are looked for.
-const ORDER_LENGTH_MIN: usize = 1024;
+/// The minimum length of the eviction queue before stale items are pruned.
+const EVICTION_QUEUE_MIN: usize = 1024;
 
 /// Entries that were all in memory, in order.
 pub type Gathered = Vec<Entry>;
@@ -41,31 +39,30 @@ pub struct PlannedRead {
 }
 
 impl PlannedRead {
-    /// The read of a durable entry.
+    /// `None` if the entry is not durable yet.
     pub(super) fn of(position: Position, place: Place) -> Option<Self> {
         let Place { segment, offset, length } = place;
         Some(Self { position, segment: segment?, offset, length })
     }
 }
 
-/// Entries that must be read from disk, by a [`LogReader`](super::LogReader) on a thread that may
-/// wait.
+/// Entries that must be read from disk, by a [`LogReader`](super::LogReader) on a thread that may block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadPlan {
     /// The group.
     pub group: GroupId,
     /// The entries on disk, in order.
     pub reads: Vec<PlannedRead>,
-    /// The entries behind them, from memory.
+    /// The cached entries that follow them.
     pub tail: Vec<Entry>,
 }
 
-/// Why entries are not at hand.
+/// Why entries cannot be returned from memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GatherError {
     /// Some must be read from disk.
     OnDisk(ReadPlan),
-    /// The log does not hold these entries, or no longer: purged, truncated, or of another term.
+    /// The log does not hold these entries: they are purged, truncated, or of another term.
     Gone,
     /// Some of them are known to be damaged.
     Damaged,
@@ -83,20 +80,20 @@ impl fmt::Display for GatherError {
 
 impl core::error::Error for GatherError {}
 
-/// The logs of all groups of a node.
+/// The entry caches and indexes of all groups of a node.
 #[derive(Clone, Debug, Default)]
 pub struct LogIndex {
-    groups: GroupMap<KnownLog>,
+    groups: GroupMap<CachedLog>,
     cache_bytes_max: u64,
     cached_bytes: u64,
-    /// What was added to the caches, oldest first: the last index of each piece.
-    order: VecDeque<(GroupId, Index)>,
-    order_length_max: usize,
+    /// The eviction queue, oldest first: the last index of each run of entries added to a cache.
+    eviction_queue: VecDeque<(GroupId, Index)>,
+    eviction_queue_max: usize,
 }
 
 /// One group's log.
 #[derive(Clone, Debug)]
-struct KnownLog {
+struct CachedLog {
     index: EntryIndex,
     /// The last entries of the log.
     cache: VecDeque<Entry>,
@@ -112,11 +109,11 @@ impl LogIndex {
         Self { cache_bytes_max, ..Self::default() }
     }
 
-    /// The index of a log that was opened. Nothing is in memory yet.
+    /// The index of a recovered log, with empty caches.
     #[must_use]
     pub fn of_recovery(recovery: &Recovery, cache_bytes_max: u64) -> Self {
         let groups = recovery.groups.iter().map(|(&id, group)| {
-            let mut log = KnownLog::new();
+            let mut log = CachedLog::new();
             log.index = group.index.clone();
             log.unreadable.clone_from(&group.unreadable);
             log.damage = group.damage;
@@ -125,22 +122,22 @@ impl LogIndex {
         Self { groups: groups.collect(), ..Self::new(cache_bytes_max) }
     }
 
-    /// A write was handed to the writer: its entries can be gathered from now on.
+    /// Records that a write was submitted to the writer. Its entries can be read from now on.
     pub fn submitted(&mut self, write: &GroupWrite) {
         if write.remove
             && let Some(gone) = self.groups.remove(&write.group)
         {
             self.cached_bytes -= gone.cache.iter().map(cost).sum::<u64>();
         }
-        let nothing_else = write.hard_state.is_none()
+        let adds_nothing = write.hard_state.is_none()
             && write.install.is_none()
             && write.truncate_from.is_none()
             && write.entries.is_empty()
             && write.purge.is_none();
-        if nothing_else {
+        if adds_nothing {
             return;
         }
-        let log = self.groups.get_or_insert_with(write.group, KnownLog::new);
+        let log = self.groups.get_or_insert_with(write.group, CachedLog::new);
         let mut freed = 0;
         if let Some(meta) = &write.install {
             freed += log.purge(meta.position);
@@ -148,8 +145,8 @@ impl LogIndex {
         if let Some(from) = write.truncate_from {
             freed += log.truncate(from);
         }
-        // Entries that are given back are at hand when they are durable.
-        let added = if mends(write, log.index.last().index) { &[][..] } else { &write.entries };
+        // Repaired entries become readable only once they are durable.
+        let added = if is_repair(write, log.index.last().index) { &[][..] } else { &write.entries };
         for entry in added {
             log.index.push(entry.term, Place { segment: None, offset: 0, length: length_of(entry) });
             self.cached_bytes += cost(entry);
@@ -160,12 +157,12 @@ impl LogIndex {
         }
         self.cached_bytes -= freed;
         if let Some(last) = added.last() {
-            self.remember(write.group, last.index);
+            self.enqueue_for_eviction(write.group, last.index);
         }
         self.evict();
     }
 
-    /// A write is durable.
+    /// Records that a write is durable.
     pub fn written(&mut self, receipt: &WriteReceipt) {
         for &(group, position, place) in &receipt.places {
             if let Some(log) = self.groups.get_mut(&group) {
@@ -178,7 +175,7 @@ impl LogIndex {
         self.evict();
     }
 
-    /// The state machine has applied a group's entries up to this one.
+    /// Records that the state machine has applied a group's entries up to `index`.
     pub fn applied(&mut self, group: GroupId, index: Index) {
         if let Some(log) = self.groups.get_mut(&group) {
             log.applied = log.applied.max(index);
@@ -186,13 +183,13 @@ impl LogIndex {
         self.evict();
     }
 
-    /// The last entry of a group's log, or the position it begins behind.
+    /// The last position of a group's log, or its base if it has no entries.
     #[must_use]
     pub fn last(&self, group: GroupId) -> Option<Position> {
         self.groups.get(&group).map(|log| log.index.last())
     }
 
-    /// The term of an entry, or of the position the log begins behind.
+    /// The term of an entry, or of the log's base.
     #[must_use]
     pub fn term_at(&self, group: GroupId, index: Index) -> Option<kotoba_consensus::raft::Term> {
         self.groups.get(&group)?.index.term_at(index)
@@ -202,7 +199,7 @@ impl LogIndex {
         self.groups.get(&group).map(|log| &log.index)
     }
 
-    /// Bytes of entries in memory, with what they cost besides their payloads.
+    /// The size of the cached entries in bytes, including overhead.
     #[must_use]
     pub const fn cached_bytes(&self) -> u64 {
         self.cached_bytes
@@ -211,7 +208,7 @@ impl LogIndex {
     /// The entries from `first` to the end of `runs`, whose terms must be these.
     ///
     /// # Errors
-    /// Where they are not in memory, or not these.
+    /// If the entries are not in memory, or the log has other terms there.
     pub fn gather(&self, group: GroupId, first: Index, runs: &TermRuns) -> Result<Gathered, GatherError> {
         let log = self.groups.get(&group).ok_or(GatherError::Gone)?;
         let last = runs.last().ok_or(GatherError::Gone)?;
@@ -219,11 +216,10 @@ impl LogIndex {
         log.collect(group, first, last.index)
     }
 
-    /// The entries from `first` to `last`, or as many of them from the first on as have at most
-    /// `bytes_max` payload bytes together; at least one.
+    /// The longest prefix of `first..=last` with at most `bytes_max` payload bytes, but at least one entry.
     ///
     /// # Errors
-    /// Where they are not in memory, or not in the log.
+    /// If they are not in memory, or not in the log.
     pub fn entries(
         &self,
         group: GroupId,
@@ -244,40 +240,40 @@ impl LogIndex {
         log.collect(group, first, last)
     }
 
-    /// Notes that entries up to `last` were added to a cache.
-    fn remember(&mut self, group: GroupId, last: Index) {
-        match self.order.back_mut() {
+    /// Adds a group's cached entries up to `last` to the eviction queue.
+    fn enqueue_for_eviction(&mut self, group: GroupId, last: Index) {
+        match self.eviction_queue.back_mut() {
             Some(piece) if piece.0 == group => piece.1 = last,
-            _ => self.order.push_back((group, last)),
+            _ => self.eviction_queue.push_back((group, last)),
         }
-        if self.order.len() >= self.order_length_max {
-            // Purges empty caches without looking here: forget pieces that are gone.
+        if self.eviction_queue.len() >= self.eviction_queue_max {
+            // Purging does not update the queue, so prune the items that are no longer cached.
             let groups = &self.groups;
-            self.order.retain(|(group, last)| {
+            self.eviction_queue.retain(|(group, last)| {
                 let first = groups.get(group).and_then(|log| log.cache.front());
                 first.is_some_and(|entry| entry.index <= *last)
             });
-            self.order_length_max = 2 * self.order.len() + ORDER_LENGTH_MIN;
+            self.eviction_queue_max = 2 * self.eviction_queue.len() + EVICTION_QUEUE_MIN;
         }
     }
 
-    /// Drops entries that are durable and applied until the budget is kept, the oldest first.
+    /// Evicts durable and applied entries, oldest first, until the caches fit the budget.
     fn evict(&mut self) {
-        for _ in 0..self.order.len() {
+        for _ in 0..self.eviction_queue.len() {
             if self.cached_bytes <= self.cache_bytes_max {
                 return;
             }
-            let Some((group, last)) = self.order.pop_front() else { return };
+            let Some((group, last)) = self.eviction_queue.pop_front() else { return };
             let Some(log) = self.groups.get_mut(&group) else { continue };
             self.cached_bytes -= log.evict(last);
             if log.cache.front().is_some_and(|entry| entry.index <= last) {
-                self.order.push_back((group, last));
+                self.eviction_queue.push_back((group, last));
             }
         }
     }
 }
 
-impl KnownLog {
+impl CachedLog {
     fn new() -> Self {
         Self {
             index: EntryIndex::new(Position::ZERO),
@@ -291,7 +287,7 @@ impl KnownLog {
     fn purge(&mut self, to: Position) -> u64 {
         self.index.purge(to);
         self.unreadable.retain(|&index| index > to.index);
-        // What a snapshot stands for counts as applied.
+        // Entries covered by a snapshot count as applied.
         self.applied = self.applied.max(to.index);
         self.drop_front(|entry| entry.index <= to.index)
     }
@@ -335,7 +331,7 @@ impl KnownLog {
             if from <= self.index.base().index || run.index < from {
                 return Err(GatherError::Gone);
             }
-            // Terms never fall along a log, so equal ends mean equal terms between them.
+            // Terms never decrease along a log, so matching both ends of a run matches all of it.
             let ends = [self.index.term_at(from), self.index.term_at(run.index)];
             if ends != [Some(run.term), Some(run.term)] && !mutant!(EntryFetchIgnoresTerms) {
                 return Err(GatherError::Gone);

@@ -1,19 +1,16 @@
-//! The write-ahead log: one per node, for all its groups.
+//! The write-ahead log: one segmented log per node, shared by all its Raft groups, with group commit.
 //!
-//! Everything a group's replica must not forget (term, vote, entries, where its log begins) is one
-//! record each. Whatever waits at the same moment, of any group, becomes one [batch](codec): one
-//! write at the tail of the current segment file, one `fdatasync`, many answers.
+//! Each piece of a replica's persistent state (term and vote, an entry, the log's start) is a record. The pending records of all
+//! groups form one [batch](codec): one write at the tail of the current segment and one `fdatasync`.
 //!
-//! The difficult half is reading it back, because two very different things look alike: the tail
-//! that a crash tore (never acknowledged, to be cut) and acknowledged bytes that the disk lost or
-//! changed (to be reported, never cut). [`recovery`] tells them apart, using evidence that lies
-//! elsewhere on the disk than the damage: each batch is written together with the mark of the one
-//! before it; each segment's header says where the previous segment ends; each record counts the
-//! records of its group, so that a missing one is missed; each hard state has a second copy.
-//! `docs/internals/wal-format.md` draws the bytes.
+//! [`recovery`] must distinguish two cases that look alike: a torn tail, which was never acknowledged and is truncated, and
+//! acknowledged data that the disk lost or corrupted, which is reported and never truncated. It uses evidence stored away from
+//! the damage. Each batch is written with the completion mark of the previous one, each segment header records where the previous
+//! segment ends, each record has a per-group sequence number that exposes gaps, and each hard state has a second copy.
+//! `docs/internals/wal-format.md` has the format.
 //!
-//! * [`WalWriter`] is the sans-thread writer, over any [`Disk`].
-//! * [`LogIndex`] is the driver's side: recent entries in memory, places of older ones.
+//! * [`WalWriter`] is the synchronous writer, over any [`Disk`].
+//! * [`LogIndex`] caches recent entries and knows the disk locations of older ones.
 //! * `WalHandle` (feature `node`) runs a writer on a thread of its own.
 
 mod batch;
@@ -25,7 +22,7 @@ pub mod flushed;
 mod group_log;
 mod index;
 mod log;
-mod mending;
+mod repair;
 mod packet;
 mod reader;
 pub mod recovery;
@@ -63,8 +60,7 @@ pub use recovery::{Damage, DamageKind, OpenError, RecoveredGroup, RecoveredRun, 
 pub use thread::{Completion, WalClosed, WalEvent, WalHandle, WalHooks, WalMetrics, WalRequest};
 pub use writer::{PinnedGroup, SpareOrder, SpareReady, WalCounters, WalWriter, WriteReceipt, prepare_spare};
 
-/// Names one log for ever: drawn at random when the log is created, part of every checksum, so
-/// that bytes of another log never pass for this one's.
+/// A log's permanent id, chosen at random on creation. It seeds checksums, so that another log's bytes do not validate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId(pub [u8; 16]);
 
@@ -74,7 +70,7 @@ impl fmt::Debug for LogId {
     }
 }
 
-/// The number of a segment file. Grows by one with each; the first is 1.
+/// The number of a segment file. Segments are numbered consecutively from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SegmentNumber(pub u32);
 
@@ -82,7 +78,7 @@ impl SegmentNumber {
     /// The number after this one.
     #[must_use]
     pub fn next(self) -> Self {
-        Self(self.0.checked_add(1).expect("a log of 4 billion segments outlives every disk"))
+        Self(self.0.checked_add(1).expect("segment numbers do not overflow u32"))
     }
 }
 
@@ -92,7 +88,7 @@ impl fmt::Display for SegmentNumber {
     }
 }
 
-/// The number of a batch. Grows by one with each batch of the log, over all segments and restarts.
+/// The sequence number of a batch. It is consecutive across segments and restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BatchSequence(pub u64);
 
@@ -104,12 +100,12 @@ impl BatchSequence {
     }
 }
 
-/// What an entry is to the consensus engine.
+/// The type of a Raft log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
     /// A command of the state machine.
     Normal,
-    /// The entry without payload that a new leader commits.
+    /// The no-op entry that a new leader commits.
     Empty,
     /// An encoded [`Configuration`](kotoba_consensus::raft::Configuration).
     Configuration,
@@ -118,13 +114,13 @@ pub enum EntryKind {
 /// One entry of a group's log, with its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place in the log.
+    /// The log index.
     pub index: Index,
     /// The term of the leader that created it.
     pub term: kotoba_consensus::raft::Term,
-    /// What it is.
+    /// The entry's type.
     pub kind: EntryKind,
-    /// Its bytes. Clones share them.
+    /// The payload, which clones share.
     pub payload: Bytes,
 }
 
@@ -136,24 +132,22 @@ impl Entry {
     }
 }
 
-/// Durable change of one group, carried out as a whole or not at all. The parts take effect in the
-/// order of the fields.
+/// An atomic, durable change to one group. The parts take effect in field order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupWrite {
     /// The group.
     pub group: GroupId,
-    /// Forget everything the log holds of the group, damage included. What follows in this write
-    /// belongs to a new replica.
+    /// Deletes the group's state, including any damage. The rest of this write belongs to a new replica.
     pub remove: bool,
     /// A new term or vote.
     pub hard_state: Option<HardState>,
-    /// A snapshot takes the place of the log up to its position.
+    /// A snapshot that replaces the log up to its position.
     pub install: Option<SnapshotMeta>,
-    /// Entries from this index on are void.
+    /// Deletes the entries from this index on.
     pub truncate_from: Option<Index>,
-    /// Entries to add at the end, without a gap.
+    /// Entries to append, with contiguous indexes.
     pub entries: alloc::vec::Vec<Entry>,
-    /// Entries up to this position are no longer needed.
+    /// Compacts the log up to this position.
     pub purge: Option<SnapshotMeta>,
 }
 
@@ -176,12 +170,11 @@ impl GroupWrite {
 /// Settings of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WalOptions {
-    /// The id of a log that is created; one that exists keeps its own.
+    /// The id for a new log. An existing log keeps its own.
     pub log_id: LogId,
     /// Length of a segment file in bytes. A write that needs more gets a larger one.
     pub segment_bytes: u64,
-    /// Bytes of live entries that may be rewritten with each new segment, so that groups with few
-    /// of them let old segments go.
+    /// Bytes of live entries that may be copied into each new segment, so that quiet groups do not pin old segments.
     pub rewrite_bytes_max: u64,
 }
 
@@ -193,17 +186,16 @@ impl WalOptions {
     }
 }
 
-/// Why a write was not carried out.
+/// Why a write failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteError {
-    /// The disk has no room. Nothing changed; the same write may be tried again when there is room.
+    /// The disk is full. Nothing changed, and the same write may be retried.
     Full,
-    /// The disk failed: what is on it from here on is unknown. The log takes no further write
-    /// until it is opened again.
+    /// The disk failed, and the log's tail is in an unknown state. The log accepts no writes until it is reopened.
     Fault(WriteFault),
-    /// The group's log is damaged and takes no write but its removal. Nothing changed.
+    /// The group's log is damaged and accepts only its removal. Nothing changed.
     Damaged(GroupId),
-    /// Entries leave a gap, or the write names a place the group's log does not have. Nothing changed.
+    /// The entries leave a gap, or the write refers to an index outside the group's log. Nothing changed.
     OutOfOrder {
         /// The group.
         group: GroupId,
@@ -215,7 +207,7 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// What the consensus engine is told.
+    /// The fault to report to the consensus core.
     #[must_use]
     pub const fn as_fault(&self) -> WriteFault {
         match self {

@@ -1,6 +1,6 @@
-//! Messages with the bytes that they are about, as one piece for the network.
+//! The wire encoding of a Raft message together with its payload.
 //!
-//! A checksum, the length of the message, the message, then its entries or the chunk of a snapshot.
+//! A packet is a checksum, the message's length, the message, and then its entries or snapshot chunk.
 
 use alloc::vec::Vec;
 
@@ -10,19 +10,19 @@ use kotoba_consensus::raft::{Body, Configuration, ConfigurationEntry, Index, Mes
 
 use super::EntryKind;
 
-/// A message and the bytes that it is about.
+/// A Raft message and its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// The message.
     pub message: Message,
-    /// Its bytes.
+    /// The entries or snapshot chunk that the message refers to.
     pub payload: Payload,
 }
 
-/// What a message is about.
+/// The data that accompanies a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Payload {
-    /// It says everything itself.
+    /// The message has no payload.
     #[default]
     None,
     /// The entries of an [`Append`](kotoba_consensus::raft::Append), in order.
@@ -32,7 +32,7 @@ pub enum Payload {
 }
 
 impl Packet {
-    /// The packet as bytes.
+    /// Encodes the packet, with a checksum.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = alloc::vec![0; 4];
@@ -46,7 +46,7 @@ impl Packet {
     #[doc(hidden)]
     pub fn encode_body(message: &Message, payload: &Payload, bytes: &mut Vec<u8>) {
         put(bytes, &message.encode());
-        // Whoever only votes is to know which entries there are, and who the members are.
+        // A witness needs the entries' positions and configurations, but not the commands.
         let bare = matches!(&message.body, Body::Append(append) if append.without_payloads);
         match payload {
             Payload::None => {}
@@ -64,10 +64,10 @@ impl Packet {
         }
     }
 
-    /// The packet that `bytes` stand for, with the configurations among its entries decoded.
+    /// Decodes a packet, including the configurations among its entries.
     ///
     /// # Errors
-    /// Where they stand for none that a replica could have sent.
+    /// If the bytes are not a well-formed packet.
     pub fn decode(mut bytes: Bytes) -> Result<Self, MessageError> {
         let sum = bytes.try_get_u32_le().map_err(|_| MessageError::Malformed)?;
         if crc32fast::hash(&bytes) != sum {

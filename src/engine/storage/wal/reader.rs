@@ -1,4 +1,4 @@
-//! Reading entries back from segment files.
+//! Reads entries from segment files, coalescing nearby reads and verifying checksums.
 
 use alloc::{vec, vec::Vec};
 use core::{fmt, ops::Range};
@@ -12,9 +12,9 @@ use super::{
     recovery::segment_name,
 };
 
-/// Bytes of one read of the disk, where more than one entry is read.
+/// The maximum size of a coalesced read.
 const READ_BYTES_MAX: u64 = 1 << 20;
-/// Bytes between two entries that are read and thrown away rather than skipped.
+/// The largest gap between two entries that a coalesced read spans.
 const GAP_BYTES_MAX: u64 = 32 << 10;
 
 /// Why entries could not be read.
@@ -22,15 +22,15 @@ const GAP_BYTES_MAX: u64 = 32 << 10;
 pub enum ReadError {
     /// A segment is gone: the entries were moved or are no longer needed. Gather again.
     Gone,
-    /// The record is not what was written.
+    /// The record is corrupt.
     Damaged {
         /// The group.
         group: GroupId,
         /// The entry.
         index: Index,
-        /// Where its record is.
+        /// The segment that holds the record.
         segment: SegmentNumber,
-        /// Where in the segment.
+        /// The record's offset in the segment.
         offset: u64,
     },
     /// The disk failed.
@@ -53,7 +53,7 @@ impl fmt::Display for ReadError {
 
 impl core::error::Error for ReadError {}
 
-/// Carries out [`ReadPlan`]s. Cheap to clone where the disk is; may run on any thread.
+/// Executes [`ReadPlan`]s on any thread. It is as cheap to clone as its disk.
 #[derive(Clone, Debug)]
 pub struct LogReader<D> {
     disk: D,
@@ -70,7 +70,7 @@ impl<D: ReadDisk> LogReader<D> {
     /// The entries of a plan, each checked against its checksum, group, index and term.
     ///
     /// # Errors
-    /// Where one of them cannot be read.
+    /// If an entry cannot be read.
     pub fn read(&self, plan: &ReadPlan) -> Result<Vec<Entry>, ReadError> {
         let mut entries = read_entries(&self.disk, self.log, plan.group, &plan.reads)?;
         entries.extend(plan.tail.iter().cloned());
@@ -88,36 +88,36 @@ pub(super) fn read_entries(
     let mut entries = Vec::with_capacity(reads.len());
     let mut rest = reads;
     while !rest.is_empty() {
-        let (together, behind) = rest.split_at(run_length(rest));
-        match read_together(disk, log, group, together, &mut entries) {
-            // The sector that is lost may lie between the entries, or be another's.
+        let (run, remaining) = rest.split_at(run_length(rest));
+        match read_coalesced(disk, log, group, run, &mut entries) {
+            // The bad sector may lie in a gap between these entries, so retry them one by one.
             Err(ReadError::Disk(DiskError::Unreadable { .. })) => {
                 entries.truncate(reads.len() - rest.len());
-                for read in together {
-                    read_alone(disk, log, group, read, &mut entries)?;
+                for read in run {
+                    read_single(disk, log, group, read, &mut entries)?;
                 }
             }
             other => other?,
         }
-        rest = behind;
+        rest = remaining;
     }
     Ok(entries)
 }
 
-fn read_alone(
+fn read_single(
     disk: &impl ReadDisk,
     log: LogId,
     group: GroupId,
     read: &PlannedRead,
     entries: &mut Vec<Entry>,
 ) -> Result<(), ReadError> {
-    match read_together(disk, log, group, core::slice::from_ref(read), entries) {
+    match read_coalesced(disk, log, group, core::slice::from_ref(read), entries) {
         Err(ReadError::Disk(DiskError::Unreadable { .. })) => Err(damaged(group, read)),
         other => other,
     }
 }
 
-fn read_together(
+fn read_coalesced(
     disk: &impl ReadDisk,
     log: LogId,
     group: GroupId,
@@ -138,20 +138,20 @@ fn read_together(
     for read in reads {
         let at = usize::try_from(span(read).start - start).expect("inside the bytes just read");
         let Some(entry) = entry_at(&bytes, at, read, group, &seal) else {
-            return Err(if is_gone(disk, read.segment) { ReadError::Gone } else { damaged(group, read) });
+            return Err(if is_retired(disk, read.segment) { ReadError::Gone } else { damaged(group, read) });
         };
         entries.push(entry);
     }
     Ok(())
 }
 
-/// Whether a segment is no more. Whoever has its file open may then find another segment in it.
-fn is_gone(disk: &impl ReadDisk, segment: SegmentNumber) -> bool {
+/// Whether a segment was deleted or recycled. An open handle to a recycled file reads another segment's data.
+fn is_retired(disk: &impl ReadDisk, segment: SegmentNumber) -> bool {
     let name = segment_name(segment);
     disk.list().is_ok_and(|names| !names.contains(&name))
 }
 
-/// The entry whose record begins at `at`, if it is the one that is meant and undamaged.
+/// Decodes the record at `at`, if it is intact and is the expected entry.
 fn entry_at(bytes: &Bytes, at: usize, read: &PlannedRead, group: GroupId, seal: &Seal) -> Option<Entry> {
     let header = RecordHeader::decode(&bytes[at..], span(read).start, seal)?;
     let RecordKind::Entry(position, kind) = header.kind else { return None };
@@ -168,7 +168,7 @@ fn entry_at(bytes: &Bytes, at: usize, read: &PlannedRead, group: GroupId, seal: 
     })
 }
 
-/// How many of the first reads lie so close together that one read of the disk gets them all.
+/// How many of the leading reads can be coalesced into one.
 fn run_length(reads: &[PlannedRead]) -> usize {
     let Some(first) = reads.first() else { return 0 };
     let start = span(first).start;
@@ -181,7 +181,7 @@ fn run_length(reads: &[PlannedRead]) -> usize {
     1 + reads.windows(2).take_while(near).count()
 }
 
-/// The bytes of a record without padding.
+/// The byte range of a record, without padding.
 fn span(read: &PlannedRead) -> Range<u64> {
     let start = u64::from(read.offset);
     start..start + RECORD_HEADER_BYTES as u64 + u64::from(read.length)

@@ -1,18 +1,14 @@
-//! What a log on disk says: a pure function from the bytes of its segments to the state of its groups.
+//! Crash recovery: a pure function from the segments' bytes to the state of each group.
 //!
-//! 1. The newest segment's header names the oldest segment that is needed. Every segment between
-//!    them must be there.
-//! 2. Batches are replayed in order. A segment that another one follows ends where that one's
-//!    header says. The newest ends at the first batch that is not whole, unless a mark, a later
-//!    batch or an unreadable sector says that the batch may once have been complete.
-//!    The same is said of the newest segment by a note beside the segments, which also tells that one is missing
-//!    behind those that are there.
-//! 3. What is not whole and was not complete is a *torn tail*: never acknowledged, cut.
-//! 4. What is not whole and was complete is *damage*: never cut. Records in it that can be read are
-//!    used; a group that may have lost one, or whose entry cannot be read, is damaged.
-//! 5. What is whole may still be on no disk: a process that died before its flush, or of a failed one,
-//!    leaves its last batch in the system's cache, where the next one reads it. Unless a mark says that
-//!    the flush succeeded, that batch is *unproven*, and is written again before anybody relies on it.
+//! 1. The newest segment's header names the oldest needed segment. Every segment between them must exist.
+//! 2. Batches are replayed in order. A sealed segment ends where the next one's header says. The newest segment ends at its first
+//!    invalid batch, unless a mark, a later batch, an unreadable sector or the flush note shows that the batch may once have been
+//!    complete. The flush note also reveals that the newest segments are missing.
+//! 3. An invalid batch that was never complete is a *torn tail*. It was never acknowledged, and is truncated.
+//! 4. An invalid batch that was once complete is *damage*, and is never truncated. Its readable records are used. A group that
+//!    may have lost a record, or has an unreadable entry, is damaged.
+//! 5. A valid batch may exist only in the page cache, if the process died before its flush or after a failed one. Unless a mark
+//!    proves that the flush succeeded, the last batch is *unproven*, and is rewritten before it is relied on.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -29,42 +25,42 @@ use super::{
     BatchSequence, BootEpoch, DiskError, EntryIndex, GroupId, LogId, ReadDisk, SegmentNumber,
     codec::{HEADER_BYTES, HEADER_OFFSETS, HeaderError, Mark, Seal, SegmentEnd, SegmentHeader},
     flushed::{FLUSHED_FILE, Flushed},
-    replay::{At, Replay, Replayed},
+    replay::{Location, Replay, Replayed},
     scan::{Scan, SegmentImage},
 };
 
-/// What was found when a log was opened.
+/// The result of opening a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// The log's id.
     pub log_id: LogId,
     /// Whether the log did not exist before.
     pub created: bool,
-    /// The life that begins now: one more than the last.
+    /// The new boot epoch, one more than the last.
     pub boot: BootEpoch,
     /// The number of the next batch.
     pub next_sequence: BatchSequence,
     /// Every group of the log.
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
-    /// Every damage that was found, whether or not a group suffers from it.
+    /// All damage found, whether or not it affects a group.
     pub damage: Vec<Damage>,
-    /// What the last crash left unfinished and was cut.
+    /// The torn tail that was truncated, if any.
     pub torn: Option<TornTail>,
 }
 
-/// One group of a log.
+/// The recovered state of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredGroup {
     /// Term and vote.
     pub hard_state: HardState,
     /// Where the log begins: the snapshot or purge position, and the members at it.
     pub start: SnapshotMeta,
-    /// The entries behind it, as runs of one term; together without a gap.
+    /// The entries after the start, as contiguous runs of one term each.
     pub runs: Vec<RecoveredRun>,
     /// Configurations among the entries, in order.
     pub configurations: Vec<ConfigurationEntry>,
-    /// Why the group may neither vote nor lead, where it may not. The other fields are then what is
-    /// left, not what was acknowledged.
+    /// The damage, if any, that forbids the replica to vote or lead. The other fields then describe what is left, not what was
+    /// acknowledged.
     pub damage: Option<Damage>,
     /// Where the entries are.
     pub index: EntryIndex,
@@ -80,7 +76,7 @@ impl RecoveredGroup {
     }
 }
 
-/// Neighbouring entries of one term, from the end of the run before (or the log's start) on.
+/// Consecutive entries of one term, starting after the previous run or the log's start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RecoveredRun {
     /// The last entry.
@@ -94,13 +90,13 @@ pub struct RecoveredRun {
 pub struct Damage {
     /// The segment.
     pub segment: SegmentNumber,
-    /// Where in it.
+    /// The offset in the segment.
     pub offset: u64,
-    /// What is lost.
+    /// The kind of data that is lost.
     pub kind: DamageKind,
 }
 
-/// What is lost.
+/// The kind of data that is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DamageKind {
     /// These entries and nothing else.
@@ -110,9 +106,9 @@ pub enum DamageKind {
         /// The last one.
         last: Index,
     },
-    /// Records that may have been anything: votes, entries, truncations.
+    /// Records of unknown type: votes, entries or truncations.
     Records,
-    /// A whole segment file, and those behind it that are missing too.
+    /// A whole segment file, and any missing ones that directly follow it.
     Segment,
 }
 
@@ -126,7 +122,7 @@ impl Damage {
         [code, u64::from(self.segment.0), self.offset, first, last]
     }
 
-    pub(super) fn from_words([code, segment, offset, first, last]: [u64; 5], at: At) -> Self {
+    pub(super) fn from_words([code, segment, offset, first, last]: [u64; 5], at: Location) -> Self {
         let kind = match code {
             1 => DamageKind::Entries { first: Index(first), last: Index(last) },
             3 => DamageKind::Segment,
@@ -148,7 +144,7 @@ impl fmt::Display for Damage {
     }
 }
 
-/// What a crash left unfinished.
+/// An incomplete, unacknowledged batch at the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TornTail {
     /// The segment that was being written.
@@ -162,16 +158,16 @@ pub struct TornTail {
 pub enum OpenError {
     /// The disk failed.
     Disk {
-        /// What was being done.
+        /// The operation that failed.
         action: String,
-        /// How it failed.
+        /// The disk's error.
         error: DiskError,
     },
     /// No copy of a segment's header can be read.
     Header(SegmentNumber),
     /// The log was written in a format that this program does not know.
     Version {
-        /// Where this was seen.
+        /// The segment with that format.
         segment: SegmentNumber,
         /// The format.
         found: u32,
@@ -226,16 +222,16 @@ pub fn segment_name(segment: SegmentNumber) -> String {
     format!("{:020}.wal", segment.0)
 }
 
-/// The segment a file name stands for.
+/// Parses a segment's file name.
 #[must_use]
 pub fn segment_of(name: &str) -> Option<SegmentNumber> {
     let digits = name.strip_suffix(".wal")?;
     let number = digits.parse().ok().map(SegmentNumber)?;
-    // Behind a segment there is always room for another one.
+    // The next segment number must not overflow.
     (segment_name(number) == name && number.0 < u32::MAX).then_some(number)
 }
 
-/// A log as it is on disk.
+/// The state that recovery passes to the writer.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) log: LogId,
@@ -244,26 +240,25 @@ pub(super) struct Recovered {
     pub(super) damage: Vec<Damage>,
     pub(super) torn: Option<TornTail>,
     pub(super) end: SegmentEnd,
-    /// The last batch of the newest segment, where its flush may have failed or never have been.
+    /// The newest segment's last batch, if its flush may have failed or never happened.
     pub(super) unproven: Option<Range<u64>>,
-    /// The segments that are there, needed or not.
+    /// All segment files, needed or not.
     pub(super) files: BTreeSet<SegmentNumber>,
-    /// What the reading rests on, where some of it is damaged.
-    pub(super) witnesses: Option<Witnesses>,
+    /// The segments to retain because of damage.
+    pub(super) retained: Option<RetainedSegments>,
 }
 
-/// Segments that make up for damage in a later one: what they say is not said again whole before the
-/// damaged ones are no longer needed.
+/// Older segments that compensate for damage in a later one. They must be retained as long as the damaged segment is needed,
+/// because no intact segment repeats their contents until then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Witnesses {
+pub(super) struct RetainedSegments {
     /// The oldest segment that was read.
     pub(super) oldest: SegmentNumber,
     /// The last segment that is damaged.
     pub(super) damaged: SegmentNumber,
 }
 
-/// Reads the log in this directory; none where there never was one. `expected` are groups that it is known to
-/// have held.
+/// Recovers the log on `disk`. Returns `None` if there never was one. `expected` are groups that it is known to have held.
 pub(super) fn recover(
     disk: &impl ReadDisk,
     expected: &BTreeSet<GroupId>,
@@ -293,8 +288,8 @@ pub(super) fn recover(
     let mut next = oldest;
     for (&segment, header) in &headers {
         if segment > next {
-            // Of neighbouring segments that are missing, the first one is named.
-            replay.lose(At { segment: next, offset: 0 }.damage(DamageKind::Segment));
+            // A run of missing segments is reported by its first.
+            replay.record_loss(Location { segment: next, offset: 0 }.damage(DamageKind::Segment));
         }
         next = segment.next();
         let sealed = headers.get(&segment.next()).and_then(|next| next.previous);
@@ -312,15 +307,15 @@ pub(super) fn recover(
     }
     let last = files.last().copied().max(flushed.map(|flushed| flushed.end.segment));
     if last >= Some(next) {
-        // The log went on behind what is there: the last segment that is ended whole, and was durable.
-        replay.lose(At { segment: next, offset: 0 }.damage(DamageKind::Segment));
+        // Later segments are missing, so the last existing one was complete and durable.
+        replay.record_loss(Location { segment: next, offset: 0 }.damage(DamageKind::Segment));
         (torn, unproven) = (None, None);
         end = flushed.map(|flushed| flushed.end).filter(|flushed| flushed.segment >= next).unwrap_or(end);
     }
     replay.expect(expected, end.sequence.next());
     let (groups, damage) = replay.finish();
     let damaged = damage.iter().map(|damage| damage.segment).max();
-    let witnesses = damaged.map(|damaged| Witnesses { oldest, damaged });
+    let retained = damaged.map(|damaged| RetainedSegments { oldest, damaged });
     Ok(Some(Recovered {
         log,
         boot: flushed.map_or(boot, |flushed| flushed.boot.max(boot)),
@@ -330,11 +325,11 @@ pub(super) fn recover(
         end,
         unproven,
         files,
-        witnesses,
+        retained,
     }))
 }
 
-/// The newest header that can be read; none where there is no segment.
+/// The newest readable header, or `None` if there are no segments.
 fn newest_header(
     disk: &impl ReadDisk,
     files: &BTreeSet<SegmentNumber>,
@@ -347,7 +342,7 @@ fn newest_header(
     files.last().map_or(Ok(None), |&newest| Err(OpenError::Header(newest)))
 }
 
-/// Reads a segment's header from whichever copy is whole. Where none is, the segment is as good as missing.
+/// Reads the first intact copy of a segment's header. A segment without one counts as missing.
 fn read_header(disk: &impl ReadDisk, segment: SegmentNumber) -> Result<Option<SegmentHeader>, OpenError> {
     let name = segment_name(segment);
     let mut version = None;

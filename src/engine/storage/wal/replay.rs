@@ -1,9 +1,8 @@
-//! Repeating the changes that the records of a log describe, and noticing those that are missing.
+//! Log replay: rebuilds each group's state from its records, and detects lost records.
 //!
-//! A record that is lost cannot say whose it was. So when bytes of acknowledged batches are lost,
-//! every group is *suspect*. The next record of a group settles it: its number in the group's chain
-//! follows the last one known, or it does not and the group has *lost* something. A checkpoint
-//! settles it too, because it says what the group's state was, by a writer that knew.
+//! The group of a lost record is unknown, so any loss of acknowledged bytes makes every group *suspect*. A group's next record
+//! decides: if its chain number follows the last known one the group is cleared, and otherwise it has *lost* a record. A
+//! checkpoint also decides, because it holds the state as the writer knew it.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -19,40 +18,40 @@ use super::{
     state::GroupState,
 };
 
-/// Where a record stands.
+/// The location of a record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct At {
+pub(super) struct Location {
     pub(super) segment: SegmentNumber,
     pub(super) offset: u64,
 }
 
-impl At {
+impl Location {
     pub(super) fn damage(self, kind: DamageKind) -> Damage {
         Damage { segment: self.segment, offset: self.offset, kind }
     }
 }
 
-/// All groups, as far as the log has been read.
+/// The state of all groups at the current point of the replay.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     groups: BTreeMap<GroupId, GroupReplay>,
-    /// Everything found damaged, whoever it concerns.
+    /// All damage found so far, in any group.
     damage: Vec<Damage>,
 }
 
 #[derive(Debug)]
 struct GroupReplay {
     state: GroupState,
-    /// The record that brought the hard state.
+    /// The chain number of the record that set the hard state.
     hard_chain: Chain,
     /// Bytes were lost since the group's last record, and some may have been its own.
     suspect: Option<Damage>,
     /// Records of the group are lost.
     lost: Option<Damage>,
-    /// Entries came or went after a loss: the log in memory may be none that ever was.
-    ungrounded: bool,
-    /// Where entries became unknown because a checkpoint names later ones.
-    missing: Option<At>,
+    /// Entries were appended or truncated after a loss, so the replayed log may never have existed.
+    changed_after_loss: bool,
+    /// The checkpoint that showed entries to be missing.
+    missing: Option<Location>,
     /// Entries whose record is known and whose payload is not.
     unreadable: BTreeMap<Index, Damage>,
     configurations: Vec<ConfigurationEntry>,
@@ -66,16 +65,16 @@ pub(super) struct Replayed {
 }
 
 impl Replay {
-    /// Acknowledged bytes are lost here: any group may have lost a record.
-    pub(super) fn lose(&mut self, damage: Damage) {
+    /// Records a loss of acknowledged bytes, which makes every group suspect.
+    pub(super) fn record_loss(&mut self, damage: Damage) {
         self.damage.push(damage);
         for group in self.groups.values_mut() {
             group.suspect.get_or_insert(damage);
         }
     }
 
-    /// These groups were in the log. One that is not found any more was among what is lost, and stays known: it
-    /// made promises that nobody can repeat.
+    /// Adds the expected groups that the loss may have erased entirely, as damaged. Such a replica must not start afresh, because
+    /// it may have voted or acknowledged entries.
     pub(super) fn expect(&mut self, groups: &BTreeSet<GroupId>, next: BatchSequence) {
         // A damaged payload hides no group.
         let is_loss = |damage: &&Damage| !matches!(damage.kind, DamageKind::Entries { .. });
@@ -89,14 +88,13 @@ impl Replay {
         }
     }
 
-    /// A segment begins with a checkpoint of these groups: every other one was removed before,
-    /// whether or not the record that says so can be read.
+    /// Drops the groups that a segment's checkpoint omits. They were removed earlier, even if that record is unreadable.
     pub(super) fn keep_only(&mut self, checkpointed: &BTreeSet<GroupId>) {
         self.groups.retain(|id, _| checkpointed.contains(id));
     }
 
-    /// The next record. Without a payload where that does not match its checksum.
-    pub(super) fn record(&mut self, header: &RecordHeader, payload: Option<&[u8]>, at: At) {
+    /// Replays one record. `payload` is `None` if its checksum does not match.
+    pub(super) fn record(&mut self, header: &RecordHeader, payload: Option<&[u8]>, at: Location) {
         if payload.is_none() {
             self.damage.push(at.damage(match header.kind {
                 RecordKind::Entry(position, _) => {
@@ -124,10 +122,9 @@ impl Replay {
         }
     }
 
-    /// A record whose first copy is damaged, known from its mirror. Returns whether that is all
-    /// there was to know: a checkpoint says more than its mirror, but nothing new to a group whose
-    /// records are all known.
-    pub(super) fn mirrored_record(&mut self, mirror: &Mirror, at: At) {
+    /// Replays a damaged record from its mirror. A checkpoint holds more than its mirror, but that is a loss only for a group
+    /// that is missing earlier records.
+    pub(super) fn mirrored_record(&mut self, mirror: &Mirror, at: Location) {
         let known = self.groups.get(&mirror.group);
         let complete =
             known.is_some_and(|group| group.lost.is_none() && group.state.chain.next() == mirror.chain);
@@ -150,9 +147,8 @@ impl Replay {
         }
     }
 
-    /// Looks at the second copies of hard states after a segment's batches. One that is newer than
-    /// what its group is known to have promised was at least about to be promised: keeping it is
-    /// always safe, losing it is not.
+    /// Applies a segment's hard-state mirrors after its batches. A mirror that is newer than the group's hard state may not have
+    /// been acknowledged, but keeping it is always safe and losing it is not.
     pub(super) fn mirrors<'a>(&mut self, mirrors: impl Iterator<Item = &'a Mirror>) {
         for mirror in mirrors.filter(|_| !mutant!(HardStateMirrorIgnored)) {
             let Some(group) = self.groups.get_mut(&mirror.group) else { continue };
@@ -163,21 +159,21 @@ impl Replay {
         }
     }
 
-    /// What became of all groups, and everything found damaged.
+    /// Returns the final state of all groups, and all damage found.
     pub(super) fn finish(self) -> (BTreeMap<GroupId, Replayed>, Vec<Damage>) {
         let groups = self.groups.into_iter().map(|(id, group)| (id, group.finish())).insert_all();
         (groups, self.damage)
     }
 
-    /// Checks the record's place in its group's chain, and moves the chain on.
-    fn follow(&mut self, header: &RecordHeader, at: At) -> &mut GroupReplay {
+    /// Checks that the record continues its group's chain, and advances the chain.
+    fn follow(&mut self, header: &RecordHeader, at: Location) -> &mut GroupReplay {
         let begins = header.first || matches!(header.kind, RecordKind::Checkpoint(_));
         let fresh = match self.groups.get(&header.group) {
             Some(_) => header.first,
             None => true,
         };
         if fresh {
-            // Mirrors of an earlier replica's promises lie before the group's beginning.
+            // This excludes the mirrors of an earlier replica of the group, which have lower chain numbers.
             let hard_chain = if header.first { header.chain } else { Chain(0) };
             let mut group = GroupReplay::new(header.chain, hard_chain);
             if !begins {
@@ -185,7 +181,7 @@ impl Replay {
             }
             self.groups.insert(header.group, group);
         }
-        let group = self.groups.get_mut(&header.group).expect("inserted where it was not there");
+        let group = self.groups.get_mut(&header.group).expect("a missing group was inserted above");
         if !fresh {
             group.follow(header.chain, at);
         }
@@ -200,14 +196,14 @@ impl GroupReplay {
             hard_chain,
             suspect: None,
             lost: None,
-            ungrounded: false,
+            changed_after_loss: false,
             missing: None,
             unreadable: BTreeMap::new(),
             configurations: Vec::new(),
         }
     }
 
-    fn follow(&mut self, chain: Chain, at: At) {
+    fn follow(&mut self, chain: Chain, at: Location) {
         let suspect = self.suspect.take();
         if chain != self.state.chain.next() && !mutant!(RecordGapUndetected) {
             self.lost.get_or_insert(suspect.unwrap_or_else(|| at.damage(DamageKind::Records)));
@@ -221,13 +217,13 @@ impl GroupReplay {
     }
 
     fn truncate(&mut self, from: Index) {
-        self.ungrounded |= self.lost.is_some();
+        self.changed_after_loss |= self.lost.is_some();
         self.state.truncate(from);
         self.unreadable.retain(|&index, _| index < from);
         self.configurations.retain(|entry| entry.index < from || mutant!(ReplayRevivesTruncatedConfig));
     }
 
-    fn begin_at(&mut self, position: Position, configuration: Option<Configuration>, at: At) {
+    fn begin_at(&mut self, position: Position, configuration: Option<Configuration>, at: Location) {
         if configuration.is_none() {
             self.lost.get_or_insert(at.damage(DamageKind::Records));
         }
@@ -247,9 +243,9 @@ impl GroupReplay {
         kind: EntryKind,
         header: &RecordHeader,
         payload: Option<&[u8]>,
-        at: At,
+        at: Location,
     ) {
-        self.ungrounded |= self.lost.is_some();
+        self.changed_after_loss |= self.lost.is_some();
         let offset = u32::try_from(at.offset).expect("segments are shorter than 4 GiB");
         let place = Place { segment: Some(at.segment), offset, length: header.payload_bytes };
         if position.index == self.state.index.last().index.next() {
@@ -266,7 +262,7 @@ impl GroupReplay {
         match (kind, payload) {
             (kind, None) => {
                 self.unreadable.insert(position.index, at.damage(one));
-                // Who the members are must be known: a configuration is not given back.
+                // A configuration entry cannot be repaired, because the replica must know its membership.
                 if kind == EntryKind::Normal {
                     self.state.index.damage(position.index, header.payload_checksum);
                 }
@@ -284,25 +280,25 @@ impl GroupReplay {
         }
     }
 
-    fn checkpoint(&mut self, last: Position, checkpoint: Option<Checkpoint>, chain: Chain, at: At) {
+    fn checkpoint(&mut self, last: Position, checkpoint: Option<Checkpoint>, chain: Chain, at: Location) {
         let Some(checkpoint) = checkpoint else {
-            // To a group of which nothing is lost, a checkpoint is no news.
+            // An unreadable checkpoint is harmless to a group that has lost nothing.
             if self.hard_chain == Chain(0) || self.state.index.last() != last {
                 self.lost.get_or_insert(at.damage(DamageKind::Records));
             }
             return;
         };
         let known = checkpoint.damage.map(|words| Damage::from_words(words, at));
-        // Earlier versions wrote down here what is found anyway, where only bytes of entries are damaged.
-        self.lost = known.filter(|damage| !self.is_mendable() || self.damage() != Some(*damage));
+        // Earlier versions also stored payload-only damage here. Replay finds that anyway, and it must stay repairable.
+        self.lost = known.filter(|damage| !self.is_repairable() || self.damage() != Some(*damage));
         self.suspect = None;
         self.set_hard_state(checkpoint.hard_state, chain);
         let start = checkpoint.start.position;
         if checkpoint.entries_follow {
             self.rebase(start);
-        } else if self.state.index.holds(last) && !self.ungrounded {
-            // Log Matching: a log that was once the replica's, and holds the position that is last
-            // now, equals the log of now up to there.
+        } else if self.state.index.holds(last) && !self.changed_after_loss {
+            // Log Matching: the replayed log was once the replica's and contains the checkpoint's last position, so both logs are
+            // equal up to there.
             self.truncate(last.index.next());
             self.state.index.purge(start);
         } else {
@@ -314,14 +310,14 @@ impl GroupReplay {
     }
 
     fn rebase(&mut self, base: Position) {
-        self.ungrounded = false;
+        self.changed_after_loss = false;
         self.state.index = EntryIndex::new(base);
         self.unreadable.clear();
         self.configurations.clear();
     }
 
-    /// Whether all is known but the bytes of some entries, which other replicas may have.
-    fn is_mendable(&self) -> bool {
+    /// Whether only entry payloads are lost, which other replicas may have.
+    fn is_repairable(&self) -> bool {
         self.lost.is_none()
             && self.suspect.is_none()
             && self.state.index.base() == self.state.start.position
@@ -330,7 +326,7 @@ impl GroupReplay {
 
     fn finish(mut self) -> Replayed {
         let damage = self.damage();
-        self.state.damage = damage.filter(|_| !self.is_mendable());
+        self.state.damage = damage.filter(|_| !self.is_repairable());
         let recovered = RecoveredGroup {
             hard_state: self.state.hard_state,
             start: self.state.start.clone(),
@@ -348,7 +344,7 @@ impl GroupReplay {
         let start = self.state.start.position;
         let missing = (base != start).then(|| {
             let first = start.index.next();
-            let at = self.missing.unwrap_or(At { segment: SegmentNumber(0), offset: 0 });
+            let at = self.missing.unwrap_or(Location { segment: SegmentNumber(0), offset: 0 });
             at.damage(DamageKind::Entries { first, last: base.index.max(first) })
         });
         let unreadable = || {

@@ -1,4 +1,4 @@
-//! Reading one segment from its first batch to its end, past whatever is damaged in between.
+//! Scans one segment batch by batch, resynchronizing after damaged ranges.
 
 use alloc::{
     borrow::{Cow, ToOwned},
@@ -16,21 +16,21 @@ use super::{
         ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, DATA_START, MARK_OFFSETS, MIRROR_BYTES, Mark, Mirror,
         RECORD_HEADER_BYTES, RecordHeader, Seal, SegmentEnd, aligned, payload_checksum,
     },
-    replay::{At, Replay},
+    replay::{Location, Replay},
 };
 
-/// The bytes of a segment, with zeros where the disk did not give them.
+/// The bytes of a segment, with zeros in place of unreadable sectors.
 #[derive(Debug)]
 pub(super) struct SegmentImage<'a> {
     bytes: Cow<'a, [u8]>,
     unreadable: Vec<Range<u64>>,
 }
 
-/// The smallest piece a disk loses.
+/// The smallest unit that a disk loses, in bytes.
 const SECTOR: usize = 512;
 
 impl<'a> SegmentImage<'a> {
-    /// Reads a whole file; then, where that fails, what can be read of it.
+    /// Reads a whole file, or sector by sector if part of it is unreadable.
     pub(super) fn read(disk: &'a impl ReadDisk, name: &str) -> Result<Self, DiskError> {
         let length = u32::try_from(disk.length(name)?)
             .map_err(|_| DiskError::Failed("it is longer than a segment can be".to_owned()))?;
@@ -63,8 +63,9 @@ impl<'a> SegmentImage<'a> {
         self.bytes.get(offset..).unwrap_or_default()
     }
 
-    /// Where something may begin, with its first bytes. The newest segment is mostly zeros, which are passed over at once.
-    fn places(&self, range: Range<u64>) -> impl Iterator<Item = (u64, &[u8])> {
+    /// The aligned offsets at which a structure may begin, with their first bytes. Sectors of zeros, which make up most of the
+    /// newest segment, are skipped.
+    fn candidate_offsets(&self, range: Range<u64>) -> impl Iterator<Item = (u64, &[u8])> {
         let pieces = range.clone().step_by(SECTOR).zip(self.from(range.start).chunks(SECTOR));
         let written = pieces.filter(|(_, piece)| **piece != [0; SECTOR]);
         written.flat_map(move |(at, piece)| (at..range.end).step_by(ALIGNMENT).zip(piece.chunks(ALIGNMENT)))
@@ -82,13 +83,13 @@ impl<'a> SegmentImage<'a> {
 /// Where a segment's batches were found to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ScanEnd {
-    /// Behind the last batch.
+    /// The end offset of the last batch.
     pub(super) offset: u64,
     /// The last batch.
     pub(super) sequence: BatchSequence,
-    /// Whether a part of another one stands behind it.
+    /// Whether a partial batch follows it.
     pub(super) torn: bool,
-    /// The last batch, where nothing says that its flush succeeded.
+    /// The last batch's byte range, if nothing proves that its flush succeeded.
     pub(super) unproven: Option<Range<u64>>,
 }
 
@@ -97,9 +98,9 @@ pub(super) struct Scan<'a> {
     image: &'a SegmentImage<'a>,
     segment: SegmentNumber,
     seal: &'a Seal,
-    /// The segment's end as the next segment knows it.
+    /// The segment's end according to the next segment's header.
     sealed: Option<SegmentEnd>,
-    /// Those that stand apart from the batches, that outside the segment included.
+    /// The marks from the fixed slots and from the flush note.
     marks: Vec<Mark>,
     mirrors: BTreeMap<u64, Mirror>,
 }
@@ -124,7 +125,7 @@ impl<'a> Scan<'a> {
         let marks = MARK_OFFSETS.iter().filter_map(mark).chain(flushed).collect();
         let cells = image.from(DATA_START).rchunks_exact(MIRROR_BYTES).zip(1..);
         let mirrors = cells
-            .filter(|(cell, _)| Mirror::may_stand(cell))
+            .filter(|(cell, _)| Mirror::has_magic(cell))
             .filter_map(|(cell, from_end)| {
                 Mirror::decode(cell, image.length() - from_end * MIRROR_BYTES as u64, seal)
             })
@@ -133,20 +134,20 @@ impl<'a> Scan<'a> {
         Self { image, segment, seal, sealed, marks, mirrors }
     }
 
-    /// Replays every batch. `next` is the segment's first.
+    /// Replays every batch. `next` is the sequence number of the first.
     pub(super) fn run(&self, mut next: BatchSequence, replay: &mut Replay) -> ScanEnd {
         let mut offset = DATA_START;
         let mut last = None;
         while self.sealed.is_none_or(|end| offset < end.offset) {
-            if let Some(end) = self.whole_batch(offset, next) {
+            if let Some(end) = self.intact_batch_end(offset, next) {
                 self.salvage(offset..end, replay);
                 if offset == DATA_START {
                     replay.keep_only(&self.groups_in(offset..end));
                 }
                 last = Some(offset..end);
                 (offset, next) = (end, next.next());
-            } else if let Some(completed) = self.evidence(offset, next) {
-                let completed = self.first_of(completed, offset, next);
+            } else if let Some(completed) = self.completion_evidence(offset, next) {
+                let completed = self.first_damaged_batch(completed, offset, next);
                 self.salvage(offset..completed.end, replay);
                 last = None;
                 (offset, next) = (completed.end, completed.next);
@@ -157,12 +158,12 @@ impl<'a> Scan<'a> {
         let mut sequence = BatchSequence(next.0 - 1);
         if let Some(end) = self.sealed {
             if sequence < end.sequence {
-                replay.lose(self.at(offset).damage(DamageKind::Records));
+                replay.record_loss(self.at(offset).damage(DamageKind::Records));
             }
             sequence = end.sequence.max(sequence);
-        } else if self.is_doubtful(offset, next) {
+        } else if self.may_hide_batch(offset, next) {
             // A sector that cannot be read may have held the last batch.
-            replay.lose(self.at(offset).damage(DamageKind::Records));
+            replay.record_loss(self.at(offset).damage(DamageKind::Records));
         }
         replay.mirrors(self.mirrors.values());
         let proven = self.sealed.is_some() || self.marks.iter().any(|mark| mark.sequence >= sequence);
@@ -170,8 +171,8 @@ impl<'a> Scan<'a> {
         ScanEnd { offset, sequence, torn: self.sealed.is_none() && self.is_torn(offset, next), unproven }
     }
 
-    /// The end of the batch at `offset`, if every byte of it is what was written.
-    fn whole_batch(&self, offset: u64, next: BatchSequence) -> Option<u64> {
+    /// The end of the batch at `offset`, if the batch is intact.
+    fn intact_batch_end(&self, offset: u64, next: BatchSequence) -> Option<u64> {
         let header = self.batch_header(offset).filter(|header| header.sequence == next)?;
         let mut at = offset + BATCH_HEADER_BYTES as u64;
         let end = at + u64::from(header.body_bytes);
@@ -185,16 +186,16 @@ impl<'a> Scan<'a> {
         (at == end && records == header.records).then_some(end)
     }
 
-    /// Whether the batch that cannot be read at `offset` was completed, and so is damaged, not torn.
-    fn evidence(&self, offset: u64, next: BatchSequence) -> Option<Completed> {
+    /// Looks for proof that the invalid batch at `offset` was once complete, and so is damaged and not torn.
+    fn completion_evidence(&self, offset: u64, next: BatchSequence) -> Option<Completed> {
         if mutant!(TornTailHidesDamage) && self.sealed.is_none() {
             return None;
         }
         let limit = self.sealed.map_or(u64::MAX, |end| end.offset).min(self.image.length());
         let first = offset + BATCH_HEADER_BYTES as u64;
-        let places = || self.image.places(first..limit);
-        let later = places()
-            .filter(|(_, bytes)| BatchHeader::may_stand(bytes))
+        let candidate_offsets = || self.image.candidate_offsets(first..limit);
+        let later = candidate_offsets()
+            .filter(|(_, bytes)| BatchHeader::has_magic(bytes))
             .find_map(|(at, _)| Some((at, self.batch_header(at).filter(|header| header.sequence > next)?)));
         if let Some((at, header)) = later {
             return Some(Completed { end: at, next: header.sequence });
@@ -208,17 +209,17 @@ impl<'a> Scan<'a> {
             let end = offset + (BATCH_HEADER_BYTES as u64) + u64::from(header.body_bytes);
             return Some(Completed { end, next: next.next() });
         }
-        // A mark is written while the batch behind it is, so the batch it names was complete.
-        let behind = places().filter(|(_, bytes)| Mark::may_stand(bytes)).filter_map(|(at, _)| self.mark(at));
-        let marks = self.marks.iter().copied().chain(behind);
+        // A mark is written with the following batch, so the batch that it names was complete.
+        let trailing = candidate_offsets().filter(|(_, bytes)| Mark::has_magic(bytes)).filter_map(|(at, _)| self.mark(at));
+        let marks = self.marks.iter().copied().chain(trailing);
         let mark = marks
             .filter(|mark| mark.sequence >= next && mark.end > offset && !mutant!(CompletionMarkIgnored));
         mark.max_by_key(|mark| mark.end).map(|mark| Completed { end: mark.end, next: mark.sequence.next() })
     }
 
-    /// The first of several damaged batches, where its header says how long it is: the damaged header of the next one would
-    /// otherwise be taken for lost records, of any group.
-    fn first_of(&self, all: Completed, offset: u64, next: BatchSequence) -> Completed {
+    /// Narrows a run of damaged batches to the first, if its header gives its length. Otherwise the next batch's damaged header
+    /// would be mistaken for lost records of any group.
+    fn first_damaged_batch(&self, all: Completed, offset: u64, next: BatchSequence) -> Completed {
         let header = self.batch_header(offset).filter(|header| header.sequence == next);
         let first = header.map(|header| Completed {
             end: offset + BATCH_HEADER_BYTES as u64 + u64::from(header.body_bytes),
@@ -232,32 +233,32 @@ impl<'a> Scan<'a> {
     /// Replays what can be read of a range that begins with a batch header, readable or not.
     fn salvage(&self, range: Range<u64>, replay: &mut Replay) {
         let mut at = range.start + BATCH_HEADER_BYTES as u64;
-        let mut losing = false;
+        let mut in_gap = false;
         while at < range.end.min(self.image.length()) {
             if let Some(record) = self.record_header(at).filter(|r| at + r.record_bytes() as u64 <= range.end)
             {
                 replay.record(&record, self.payload(&record, at), self.at(at));
                 at += record.record_bytes() as u64;
-                losing = false;
+                in_gap = false;
             } else if let Some(mirror) = self.mirrors.get(&at) {
                 replay.mirrored_record(mirror, self.at(at));
                 at += aligned(RECORD_HEADER_BYTES + mirror.payload_bytes as usize) as u64;
-                losing = false;
+                in_gap = false;
             } else {
-                if !losing {
-                    replay.lose(self.at(at).damage(DamageKind::Records));
+                if !in_gap {
+                    replay.record_loss(self.at(at).damage(DamageKind::Records));
                 }
-                losing = true;
+                in_gap = true;
                 at += ALIGNMENT as u64;
             }
         }
-        if at < range.end && !losing {
-            // The file was cut.
-            replay.lose(self.at(at).damage(DamageKind::Records));
+        if at < range.end && !in_gap {
+            // The file was truncated.
+            replay.record_loss(self.at(at).damage(DamageKind::Records));
         }
     }
 
-    /// The groups that a whole batch has records of.
+    /// The groups that have records in an intact batch.
     fn groups_in(&self, batch: Range<u64>) -> BTreeSet<GroupId> {
         let mut at = batch.start + BATCH_HEADER_BYTES as u64;
         let mut groups = BTreeSet::new();
@@ -268,14 +269,14 @@ impl<'a> Scan<'a> {
         groups
     }
 
-    /// Whether bytes that would tell if a batch stands at `offset` cannot be read.
-    fn is_doubtful(&self, offset: u64, next: BatchSequence) -> bool {
+    /// Whether an unreadable sector may hide a batch at `offset`.
+    fn may_hide_batch(&self, offset: u64, next: BatchSequence) -> bool {
         let header = self.batch_header(offset).filter(|header| header.sequence == next);
         let length = header.map_or(0, |header| u64::from(header.body_bytes)) + BATCH_HEADER_BYTES as u64;
         self.image.is_unreadable(&(offset..offset + length))
     }
 
-    /// Whether something of a batch stands at `offset`. What an older segment left there is no part of this one.
+    /// Whether part of a batch is at `offset`. Stale bytes of a recycled segment do not validate.
     fn is_torn(&self, offset: u64, next: BatchSequence) -> bool {
         self.mirrors.values().any(|mirror| mirror.sequence >= next)
             || self.batch_header(offset).is_some()
@@ -300,7 +301,7 @@ impl<'a> Scan<'a> {
         (payload_checksum(payload) == record.payload_checksum).then_some(payload)
     }
 
-    fn at(&self, offset: u64) -> At {
-        At { segment: self.segment, offset }
+    fn at(&self, offset: u64) -> Location {
+        Location { segment: self.segment, offset }
     }
 }

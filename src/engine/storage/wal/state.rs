@@ -1,28 +1,27 @@
-//! What the log holds of one group: the same in the writer, which changes it with each write, and in
-//! recovery, which repeats those changes.
+//! The durable state of one group. The writer updates it after each write, and recovery replays the same changes.
 
 use kotoba_consensus::raft::{HardState, Index, Position, SnapshotMeta, Term};
 
 use super::{Damage, EntryIndex, Place, codec::Chain};
 
-/// One group.
+/// The durable state of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GroupState {
     pub(super) hard_state: HardState,
-    /// Where its log begins: the entries up to this position are gone.
+    /// The log's start. The entries up to this position are compacted.
     pub(super) start: SnapshotMeta,
-    /// The entries behind the start.
+    /// The entries after the start.
     pub(super) index: EntryIndex,
-    /// Its last record.
+    /// The chain number of the group's last record.
     pub(super) chain: Chain,
-    /// Why it takes no writes, whoever has the entries that are damaged.
+    /// Damage that other replicas cannot repair. The group accepts only its removal.
     pub(super) damage: Option<Damage>,
-    /// It takes writes although bytes of entries are damaged: others are asked for them.
-    pub(super) mending: bool,
+    /// Whether the group accepts writes while its corrupt payloads are refetched.
+    pub(super) repairing: bool,
 }
 
 impl GroupState {
-    /// A group that begins anew.
+    /// A new, empty group.
     pub(super) fn new(chain: Chain) -> Self {
         Self {
             hard_state: HardState::default(),
@@ -30,16 +29,16 @@ impl GroupState {
             index: EntryIndex::new(Position::ZERO),
             chain,
             damage: None,
-            mending: false,
+            repairing: false,
         }
     }
 
-    /// Whether it takes no write but its removal.
-    pub(super) fn is_closed(&self) -> bool {
-        self.damage.is_some() || !self.mending && !self.index.damaged().is_empty()
+    /// Whether the group accepts only its removal.
+    pub(super) fn refuses_writes(&self) -> bool {
+        self.damage.is_some() || !self.repairing && !self.index.damaged().is_empty()
     }
 
-    /// A snapshot or a purge: the log begins behind `meta`.
+    /// Moves the log's start to `meta`, for a snapshot or a purge.
     pub(super) fn begin_at(&mut self, meta: SnapshotMeta) {
         if meta.position.index >= self.start.position.index {
             self.index.purge(meta.position);
@@ -52,12 +51,12 @@ impl GroupState {
         }
     }
 
-    /// Entries from `from` on are void.
+    /// Deletes the entries from `from` on.
     pub(super) fn truncate(&mut self, from: Index) {
         self.index.truncate(from);
     }
 
-    /// An entry was added.
+    /// Appends an entry.
     pub(super) fn push(&mut self, term: Term, place: Place) {
         self.index.push(term, place);
     }

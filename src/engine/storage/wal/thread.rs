@@ -1,8 +1,7 @@
-//! A writer on a thread of its own.
+//! The WAL writer thread, with group commit.
 //!
-//! Requests queue in a channel. The thread takes whatever waits, up to a bound, and makes it one
-//! batch: the longer a flush takes, the more the next one carries. A second thread prepares the
-//! file of the next segment, so that the writer seldom has to.
+//! Requests queue in a channel. The thread writes all pending ones, up to a bound, as one batch, so slower flushes lead to larger
+//! batches. A second thread preallocates the next segment file, so that the writer seldom has to.
 
 #[cfg(feature = "node")]
 mod scrubbing;
@@ -29,12 +28,12 @@ use super::{
 
 /// Payload bytes after which no further request joins a batch.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// What a record costs besides its payload, for the bound of a batch.
+/// The overhead per record that counts towards the size of a batch.
 const RECORD_OVERHEAD_BYTES: usize = 64;
-/// The writer's thread, and that which prepares segments for it.
+/// The names of the writer thread and the preallocation thread.
 const THREAD: &str = "wal";
 const SPARE_THREAD: &str = "wal-spare";
-/// How often a full disk is tried again, unless told otherwise.
+/// The default retry interval for a full disk.
 const FULL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Writes to be made durable together.
@@ -42,35 +41,35 @@ const FULL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub struct WalRequest<T> {
     /// What to write.
     pub writes: Vec<GroupWrite>,
-    /// The embedder's name for the request.
+    /// The caller's identifier for the request.
     pub tag: T,
 }
 
-/// Requests that are answered.
+/// The outcome of one or more requests.
 #[derive(Debug)]
 pub struct Completion<T> {
-    /// Which, in the order they were submitted.
+    /// The requests' tags, in submission order.
     pub tags: Vec<T>,
     /// Whether they are durable. After a [`Fault`](WriteError::Fault) every later request gets it too.
     pub result: Result<WriteReceipt, WriteError>,
 }
 
-/// What the writer's thread reports.
+/// An event from the writer thread.
 #[derive(Debug)]
 pub enum WalEvent<T> {
-    /// Requests are answered.
+    /// Requests have completed.
     Completed(Completion<T>),
-    /// The disk is full: requests wait, unanswered (`true`). Or there is room again (`false`).
+    /// The disk became full, and requests are stalled (`true`), or it has space again (`false`).
     Full(bool),
 }
 
-/// What the embedder hears from the threads. All are called on the writer's thread and must not wait.
+/// Callbacks from the writer. They run on the writer thread and must not block.
 pub struct WalHooks<T> {
-    /// Takes each event.
+    /// Receives each event.
     pub on_event: Box<dyn FnMut(WalEvent<T>) + Send>,
-    /// Takes the duration of each batch's write and flush, a new segment's included.
+    /// Receives the duration of each batch's write and flush, including any segment rotation.
     pub on_sync: Box<dyn FnMut(Duration) + Send>,
-    /// How often a full disk is tried again.
+    /// The retry interval for a full disk.
     pub full_poll_interval: Duration,
 }
 
@@ -94,7 +93,7 @@ impl<T> fmt::Debug for WalHooks<T> {
     }
 }
 
-/// Figures of a running writer, to be read from anywhere.
+/// Metrics of a running writer, readable from any thread.
 #[derive(Debug, Default)]
 pub struct WalMetrics {
     /// Flushes of segment files since the log was opened.
@@ -105,7 +104,7 @@ pub struct WalMetrics {
     pub batches: AtomicU64,
     /// Records written.
     pub records: AtomicU64,
-    /// Segments begun.
+    /// Segments created.
     pub segments: AtomicU64,
     /// The oldest segment that is needed.
     pub oldest_segment: AtomicU64,
@@ -139,7 +138,7 @@ impl fmt::Display for WalClosed {
 
 impl std::error::Error for WalClosed {}
 
-/// A running writer. Dropping it lets the thread write what waits and end.
+/// A handle to the writer thread. After it is dropped, the thread writes the pending requests and exits.
 #[derive(Debug)]
 pub struct WalHandle<T> {
     requests: Outbox<WalRequest<T>>,
@@ -153,7 +152,7 @@ impl<T: Send + 'static> WalHandle<T> {
     /// Starts the threads. `spare_disk` is the same directory as the writer's disk.
     ///
     /// # Errors
-    /// Where the system has no thread left.
+    /// If a thread cannot be spawned.
     pub fn start<D: Disk + Send + 'static>(
         mut writer: WalWriter<D>,
         spare_disk: D,
@@ -164,40 +163,41 @@ impl<T: Send + 'static> WalHandle<T> {
         let (requests, queue) = thread::channel(THREAD);
         let (orders, spares) = start_spare_thread(spare_disk)?;
         let order = writer.order_spare();
-        let mut shift = Shift {
+        let mut worker = WriterThread {
             writer,
             hooks,
             metrics: Arc::clone(&metrics),
             orders,
             spares,
-            ordered: order.is_some(),
-            carried: VecDeque::new(),
+            spare_pending: order.is_some(),
+            deferred: VecDeque::new(),
             is_busy: false,
             #[cfg(feature = "node")]
             scrubbing: Scrubbing::default(),
         };
         if let Some(order) = order {
-            shift.send_order(order);
+            worker.send_order(order);
         }
         Ok(Self {
             requests,
             metrics,
             #[cfg(feature = "node")]
-            scrubbing: shift.scrubbing.clone(),
-            thread: thread::spawn(THREAD, shift.run(queue))?,
+            scrubbing: worker.scrubbing.clone(),
+            thread: thread::spawn(THREAD, worker.run(queue))?,
         })
     }
 
-    /// Queues a request. It is answered by an event, unless the thread was told to end.
+    /// Queues a request. An event reports its outcome, unless the thread was told to exit.
     ///
     /// # Errors
-    /// Where the thread has ended.
+    /// If the thread has ended.
     pub fn submit(&self, request: WalRequest<T>) -> Result<(), WalClosed> {
         self.requests.send(request).map_err(|_| WalClosed)
     }
 
-    /// Has the writer remove entries from all files, once they are purged: `through` is asked for the last one of each group at
-    /// the first call with a `request`. Returns whether that is done. The writer goes on before each write, also an empty one.
+    /// Asks the writer to erase purged entries from all files, and returns whether it has finished. The first call with a given
+    /// `request` calls `through` for each group's last index to erase. The writer makes progress before each write, even an empty
+    /// one.
     #[cfg(feature = "node")]
     #[doc(hidden)]
     pub fn scrub(
@@ -208,20 +208,20 @@ impl<T: Send + 'static> WalHandle<T> {
         self.scrubbing.request(request, through)
     }
 
-    /// The writer's figures.
+    /// The writer's metrics.
     #[must_use]
     pub const fn metrics(&self) -> &Arc<WalMetrics> {
         &self.metrics
     }
 
-    /// Writes what waits, marks the log's end, and ends the thread; returns when that is done.
+    /// Writes the pending requests and the final mark, and waits for the thread to exit.
     ///
     /// # Errors
-    /// Where the log could not be written to its end.
+    /// If a final write fails.
     pub async fn close(self) -> Result<(), WriteError> {
         let Self { requests, thread, .. } = self;
         drop(requests);
-        // A panic in a hook: what was answered is durable all the same.
+        // If a hook panicked, acknowledged writes are still durable.
         let panicked = Err(WriteError::Fault(kotoba_consensus::raft::WriteFault::WriteFailed));
         thread.join().await.unwrap_or(panicked)
     }
@@ -234,7 +234,7 @@ fn start_spare_thread<D: Disk + Send + 'static>(mut disk: D) -> std::io::Result<
     let (ready, spares) = thread::channel(THREAD);
     thread::spawn(SPARE_THREAD, async move {
         while let Some(order) = ordered.recv().await {
-            // Where it fails the writer tries by itself, and reports what it finds.
+            // On failure the writer allocates the file itself, and reports any error.
             if ready.send(prepare_spare(&mut disk, order).ok()).is_err() {
                 return;
             }
@@ -243,60 +243,60 @@ fn start_spare_thread<D: Disk + Send + 'static>(mut disk: D) -> std::io::Result<
     Ok((orders, spares))
 }
 
-/// Writes of one batch from which on more are likely to be on their way.
+/// A batch with this many writes suggests that more are about to arrive.
 const BUSY_WRITES: usize = 4;
 
-/// The writer's thread.
-struct Shift<D, T> {
+/// The state of the writer thread.
+struct WriterThread<D, T> {
     writer: WalWriter<D>,
     hooks: WalHooks<T>,
     metrics: Arc<WalMetrics>,
     orders: Outbox<SpareOrder>,
     spares: Inbox<Option<SpareReady>>,
-    /// Whether a spare is being prepared.
-    ordered: bool,
-    /// Requests that came first and have to wait: they did not fit the batch before, or came while the disk was full.
-    carried: VecDeque<WalRequest<T>>,
+    /// Whether a segment file is being preallocated.
+    spare_pending: bool,
+    /// Requests that go before the channel's: they did not fit the previous batch, or arrived while the disk was full.
+    deferred: VecDeque<WalRequest<T>>,
     /// Whether the last batch had [`BUSY_WRITES`].
     is_busy: bool,
     #[cfg(feature = "node")]
     scrubbing: Scrubbing,
 }
 
-impl<D: Disk, T> Shift<D, T> {
+impl<D: Disk, T> WriterThread<D, T> {
     async fn run(mut self, mut queue: Inbox<WalRequest<T>>) -> Result<(), WriteError> {
         while let Some((writes, mut tags)) = self.next_batch(&mut queue).await {
-            // Before the write, whose receipt tells where a new segment has moved entries.
+            // Scrub before the write, whose receipt reports the entries that a rotation has moved.
             #[cfg(feature = "node")]
             if !tags.is_empty() {
                 self.scrubbing.advance(&mut self.writer);
             }
             let result = self.write(&mut queue, &writes).await;
             if result == Err(WriteError::Full) {
-                // Nobody is left to wait for room. What came later may rest on this, and is not written either.
-                tags.extend(self.carried.drain(..).map(|request| request.tag));
+                // The handle is gone, so nobody waits for space. Later requests may depend on this one, and fail too.
+                tags.extend(self.deferred.drain(..).map(|request| request.tag));
                 while let Some(request) = queue.try_recv() {
                     tags.push(request.tag);
                 }
             }
-            // Before anybody hears of the write: its figures include it.
+            // Publish first, so that the metrics include a write by the time it is acknowledged.
             self.metrics.publish(&self.writer);
             if !tags.is_empty() {
                 (self.hooks.on_event)(WalEvent::Completed(Completion { tags, result }));
             }
-            self.look_after_spare();
+            self.replenish_spare();
         }
         self.writer.close().map(|_| ())
     }
 
-    /// Waits for a request and takes those that wait with it. None when there will be no more.
+    /// Waits for a request and batches the pending ones with it. Returns `None` once the channel is closed and drained.
     async fn next_batch(&mut self, queue: &mut Inbox<WalRequest<T>>) -> Option<(Vec<GroupWrite>, Vec<T>)> {
-        let first = match self.carried.pop_front() {
+        let first = match self.deferred.pop_front() {
             Some(request) => request,
             None => queue.recv().await?,
         };
         if self.is_busy {
-            // With a processor to spare this takes no time. Without one, more writes share the flush.
+            // With an idle CPU this returns at once. Otherwise it lets more writes share the flush.
             thread::yield_now();
         }
         let mut writes = Vec::new();
@@ -307,14 +307,14 @@ impl<D: Disk, T> Shift<D, T> {
         while let Some(request) = next {
             bytes += bytes_of(&request.writes);
             if bytes > bound!(BATCH_BYTES_MAX, 2048) && !tags.is_empty() {
-                self.carried.push_front(request);
+                self.deferred.push_front(request);
                 break;
             }
             let before = writes.len();
             writes.extend(request.writes);
             match self.writer.admit(&mut staging, &writes[before..]) {
                 Ok(()) => tags.push(request.tag),
-                // A request that cannot be carried out takes no other one down with it.
+                // An invalid request fails alone, without the rest of the batch.
                 Err(error) => {
                     writes.truncate(before);
                     staging = Staging::default();
@@ -323,13 +323,13 @@ impl<D: Disk, T> Shift<D, T> {
                     (self.hooks.on_event)(WalEvent::Completed(refused));
                 }
             }
-            next = self.carried.pop_front().or_else(|| queue.try_recv());
+            next = self.deferred.pop_front().or_else(|| queue.try_recv());
         }
         self.is_busy = writes.len() >= BUSY_WRITES;
         Some((writes, tags))
     }
 
-    /// Writes a batch, waiting for room where the disk is full.
+    /// Writes a batch, retrying while the disk is full.
     async fn write(
         &mut self,
         queue: &mut Inbox<WalRequest<T>>,
@@ -337,28 +337,27 @@ impl<D: Disk, T> Shift<D, T> {
     ) -> Result<WriteReceipt, WriteError> {
         let mut full = false;
         loop {
-            let began = now();
+            let started = now();
             let result = self.writer.write_admitted(writes);
-            (self.hooks.on_sync)(began.elapsed());
+            (self.hooks.on_sync)(started.elapsed());
             let is_full = result == Err(WriteError::Full);
             if is_full != full {
                 full = is_full;
                 (self.hooks.on_event)(WalEvent::Full(full));
             }
-            if !is_full || !self.wait_for_room(queue).await {
+            if !is_full || !self.wait_for_space(queue).await {
                 return result;
             }
         }
     }
 
-    /// Waits before a full disk is tried again. Returns whether that makes sense: nobody may be left
-    /// to hear of it.
-    async fn wait_for_room(&mut self, queue: &mut Inbox<WalRequest<T>>) -> bool {
+    /// Sleeps before a retry on a full disk. Returns false if the handle is gone.
+    async fn wait_for_space(&mut self, queue: &mut Inbox<WalRequest<T>>) -> bool {
         match queue.recv_timeout(self.hooks.full_poll_interval).await {
             Ok(request) => {
-                self.carried.push_back(request);
+                self.deferred.push_back(request);
                 while let Some(request) = queue.try_recv() {
-                    self.carried.push_back(request);
+                    self.deferred.push_back(request);
                 }
                 thread::sleep(self.hooks.full_poll_interval).await;
                 true
@@ -368,10 +367,10 @@ impl<D: Disk, T> Shift<D, T> {
         }
     }
 
-    fn look_after_spare(&mut self) {
-        if self.ordered {
+    fn replenish_spare(&mut self) {
+        if self.spare_pending {
             let Some(ready) = self.spares.try_recv() else { return };
-            self.ordered = false;
+            self.spare_pending = false;
             if let Some(spare) = ready {
                 self.writer.offer_spare(spare);
             }
@@ -382,7 +381,7 @@ impl<D: Disk, T> Shift<D, T> {
     }
 
     fn send_order(&mut self, order: SpareOrder) {
-        self.ordered = self.orders.send(order).is_ok();
+        self.spare_pending = self.orders.send(order).is_ok();
     }
 }
 

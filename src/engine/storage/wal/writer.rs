@@ -1,8 +1,7 @@
-//! Writing the log: batches at the tail, a new segment when one is full.
+//! The WAL writer: appends batches, and rotates to a new segment when one is full.
 //!
-//! [`WalWriter`] has no thread and no clock. One `write` is one batch and one flush, for as many
-//! groups as wait. The state of a group changes in memory only after the flush that makes the
-//! change durable, so a refused write leaves nothing behind.
+//! [`WalWriter`] has no thread and no clock. One `write` is one batch and one flush, for any number of groups. A group's
+//! in-memory state changes only after the flush, so a failed write leaves it unchanged.
 
 mod encoder;
 #[cfg(feature = "node")]
@@ -28,19 +27,19 @@ use super::{
     batch::{Buffers, Destination},
     codec::{Mark, SEGMENT_BYTES_MIN, Seal, SegmentEnd},
     flushed::{FLUSHED_FILE, FLUSHED_FILE_BYTES, Flushed},
-    recovery::{Witnesses, recover, segment_name},
+    recovery::{RetainedSegments, recover, segment_name},
     state::GroupState,
 };
 
 use encoder::{Encoder, apply, size_of};
 #[cfg(feature = "node")]
 pub(super) use scrub::Scrub;
-use segment::Begin;
+use segment::RotationError;
 use spare::SPARE_SUFFIX;
 pub use spare::{SpareOrder, SpareReady, prepare_spare};
 pub(super) use staging::Staging;
 
-/// A log that is written.
+/// The synchronous writer of a log.
 #[derive(Clone, Debug)]
 pub struct WalWriter<D> {
     pub(super) disk: D,
@@ -50,17 +49,17 @@ pub struct WalWriter<D> {
     pub(super) groups: GroupMap<GroupState>,
     segment: Segment,
     files: BTreeSet<SegmentNumber>,
-    witnesses: Option<Witnesses>,
+    retained: Option<RetainedSegments>,
     next: BatchSequence,
     buffers: Buffers,
-    /// Entries that a new segment took over, not yet told to the embedder.
+    /// Entries copied into a new segment, to be reported in the next receipt.
     moved: Vec<(GroupId, Position, Place)>,
     spares: Vec<SpareReady>,
     spares_ordered: u64,
-    /// Older segments may hold erased data, so their files are removed and not used again.
+    /// Older segments may hold erased data, so their files are deleted and not recycled.
     first_recyclable: SegmentNumber,
-    /// Whether there is a file to note in how far the log is flushed.
-    notes: bool,
+    /// Whether the file for flush notes exists.
+    has_note_file: bool,
     fault: Option<WriteFault>,
     counters: WalCounters,
 }
@@ -74,29 +73,29 @@ struct Segment {
     tail: u64,
     mirror_low: u64,
     last_mark: Mark,
-    /// The oldest segment that was needed when this one began.
+    /// The oldest segment that was needed when this one was created.
     oldest: SegmentNumber,
 }
 
-/// What a durable write did.
+/// The result of a durable write.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WriteReceipt {
-    /// Where entries are now: those written, and older ones that were moved.
+    /// The locations of the written entries, and of older ones that a rotation moved.
     pub places: Vec<(GroupId, Position, Place)>,
 }
 
-/// Figures since the log was opened.
+/// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct WalCounters {
     /// Flushes of segment files.
     pub syncs: u64,
-    /// Bytes written to segment files, zeros of new ones not counted.
+    /// Bytes written to segment files, excluding preallocation.
     pub bytes: u64,
     /// Batches.
     pub batches: u64,
     /// Records.
     pub records: u64,
-    /// Segments begun.
+    /// Segments created.
     pub segments: u64,
 }
 
@@ -112,17 +111,16 @@ pub struct PinnedGroup {
 }
 
 impl<D: Disk> WalWriter<D> {
-    /// Opens the log in a directory, or creates it, and begins a new segment.
+    /// Recovers or creates the log, and starts a new segment.
     ///
     /// # Errors
-    /// Where the log cannot be read, or a segment cannot be begun. Nothing that was acknowledged is
-    /// changed.
+    /// If the log cannot be read, or a segment cannot be created. Acknowledged data is unchanged.
     pub fn open(disk: D, options: WalOptions) -> Result<(Self, Recovery), OpenError> {
         Self::open_with(disk, options, &BTreeSet::new())
     }
 
-    /// Opens a log that is known to have held these groups. Where it is damaged and does not hold one of them any
-    /// more, that one is among the damaged groups, now and whenever the log is opened again.
+    /// Opens a log that is known to have held the `expected` groups. If the log is damaged and one of them is missing, that group
+    /// is reported as damaged, now and on every later open.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -152,7 +150,7 @@ impl<D: Disk> WalWriter<D> {
             torn: None,
         };
         let mut writer = Self::new(disk, options, &recovery);
-        writer.notes = writer.disk.length(FLUSHED_FILE) == Ok(FLUSHED_FILE_BYTES);
+        writer.has_note_file = writer.disk.length(FLUSHED_FILE) == Ok(FLUSHED_FILE_BYTES);
         let mut previous = None;
         if let Some(found) = found {
             for (id, group) in found.groups {
@@ -162,10 +160,10 @@ impl<D: Disk> WalWriter<D> {
             recovery.damage = found.damage;
             recovery.torn = found.torn;
             writer.files = found.files;
-            writer.witnesses = found.witnesses;
+            writer.retained = found.retained;
             writer.next = found.end.sequence.next();
             if let Some(batch) = found.unproven {
-                writer.secure(found.end.segment, &batch)?;
+                writer.rewrite_unproven(found.end.segment, &batch)?;
             }
             previous = Some(found.end);
         }
@@ -173,8 +171,8 @@ impl<D: Disk> WalWriter<D> {
         let number = last.unwrap_or_default().next();
         writer.begin_segment(number, previous, 0).map_err(|fault| {
             let error = match fault {
-                Begin::Full => DiskError::Full,
-                Begin::Failed(_, error) => error,
+                RotationError::Full => DiskError::Full,
+                RotationError::Failed(_, error) => error,
             };
             OpenError::Disk { action: format!("beginning segment {number}"), error }
         })?;
@@ -187,20 +185,20 @@ impl<D: Disk> WalWriter<D> {
         Ok((writer, recovery))
     }
 
-    /// Makes a batch durable that was read and may be in the system's cache only. To flush it is not
-    /// enough: after a flush that failed, the next one succeeds without having written it.
-    fn secure(&mut self, segment: SegmentNumber, batch: &Range<u64>) -> Result<(), OpenError> {
+    /// Rewrites and flushes a batch that may exist only in the page cache. A flush alone is not enough: after a failed `fsync`,
+    /// the next one succeeds without writing the data.
+    fn rewrite_unproven(&mut self, segment: SegmentNumber, batch: &Range<u64>) -> Result<(), OpenError> {
         if mutant!(RecoveryTrustsPageCache) {
             return Ok(());
         }
         let name = segment_name(segment);
-        let mut bytes = vec![0; usize::try_from(batch.end - batch.start).expect("it was in memory just now")];
-        let mut secured = self.disk.read_at(&name, batch.start, &mut bytes);
-        if secured.is_ok() && !mutant!(RecoverySyncsWithoutRewrite) {
-            secured = self.disk.write_at(&name, batch.start, &bytes);
+        let mut bytes = vec![0; usize::try_from(batch.end - batch.start).expect("recovery held the batch in memory")];
+        let mut result = self.disk.read_at(&name, batch.start, &mut bytes);
+        if result.is_ok() && !mutant!(RecoverySyncsWithoutRewrite) {
+            result = self.disk.write_at(&name, batch.start, &bytes);
         }
         self.counters.syncs += 1;
-        secured
+        result
             .and_then(|()| self.disk.sync_data(&name))
             .map_err(OpenError::disk(format!("making the end of {name} durable")))
     }
@@ -222,20 +220,20 @@ impl<D: Disk> WalWriter<D> {
                 oldest: SegmentNumber(1),
             },
             files: BTreeSet::new(),
-            witnesses: None,
+            retained: None,
             next: BatchSequence(1),
             buffers: Buffers::default(),
             moved: Vec::new(),
             spares: Vec::new(),
             spares_ordered: 0,
             first_recyclable: SegmentNumber(0),
-            notes: false,
+            has_note_file: false,
             fault: None,
             counters: WalCounters::default(),
         }
     }
 
-    /// Makes all these writes durable, in this order, as one batch. None of them where it fails.
+    /// Makes the writes durable, in order, as one atomic batch.
     ///
     /// # Errors
     /// See [`WriteError`]: only [`Full`](WriteError::Full) may be tried again.
@@ -246,7 +244,7 @@ impl<D: Disk> WalWriter<D> {
         self.write_admitted(writes)
     }
 
-    /// The same for writes that were [admitted](Self::admit) together.
+    /// Like `write`, for writes that were already [admitted](Self::admit) together.
     pub(super) fn write_admitted(&mut self, writes: &[GroupWrite]) -> Result<WriteReceipt, WriteError> {
         if let Some(fault) = self.fault {
             return Err(WriteError::Fault(fault));
@@ -271,29 +269,27 @@ impl<D: Disk> WalWriter<D> {
         if records == 0 {
             return Ok(self.receipt(Vec::new()));
         }
-        self.put_batch()?;
+        self.write_batch()?;
         self.counters.records += u64::from(records);
         let mut located = places.iter().map(|&(_, _, place)| place);
         for write in writes {
             apply(&mut self.groups, write, &chains, &mut located);
         }
-        for (group, _) in chains.iter().filter(|(_, (_, there))| !there) {
+        for (group, _) in chains.iter().filter(|(_, (_, exists))| !exists) {
             self.groups.remove(group);
         }
         Ok(self.receipt(places))
     }
 
-    /// Whether these writes could be carried out behind those admitted to `staging`, as far as the
-    /// log's contents decide.
+    /// Checks that the writes are valid after those already admitted to `staging`.
     pub(super) fn admit(&self, staging: &mut Staging, writes: &[GroupWrite]) -> Result<(), WriteError> {
         writes.iter().try_for_each(|write| staging.admit(&self.groups, write))
     }
 
-    /// Writes the mark of the last batch, so that it is known to be complete. To be called when
-    /// writing ends.
+    /// Closes the log, writing the last batch's completion mark.
     ///
     /// # Errors
-    /// Where the disk fails. Everything acknowledged stays so.
+    /// If the disk fails. Acknowledged writes stay durable.
     pub fn close(mut self) -> Result<D, WriteError> {
         if let Some(fault) = self.fault {
             return Err(WriteError::Fault(fault));
@@ -313,7 +309,7 @@ impl<D: Disk> WalWriter<D> {
         self.log
     }
 
-    /// Figures since the log was opened.
+    /// Counters since the log was opened.
     #[must_use]
     pub const fn counters(&self) -> WalCounters {
         self.counters
@@ -325,31 +321,30 @@ impl<D: Disk> WalWriter<D> {
         &self.disk
     }
 
-    /// The disk, for those who break it on purpose.
+    /// The disk, for fault injection.
     pub const fn disk_mut(&mut self) -> &mut D {
         &mut self.disk
     }
 
-    /// The segments that are there, from the oldest that is needed to the one being written.
+    /// The oldest needed segment and the one being written.
     #[must_use]
     pub fn segments(&self) -> (SegmentNumber, SegmentNumber) {
         (self.segment.oldest, self.segment.number)
     }
 
-    /// What is durable of a group: term and vote, where its log begins, and its entries.
+    /// A group's durable state: its hard state, its log's start, and its entries.
     #[must_use]
     pub fn durable(&self, group: GroupId) -> Option<(HardState, &SnapshotMeta, &EntryIndex)> {
         self.groups.get(&group).map(|state| (state.hard_state, &state.start, &state.index))
     }
 
-    /// Where the next batch will stand: the segment being written, and the offset in it.
+    /// The segment and offset at which the next batch will be written.
     #[must_use]
     pub const fn tail(&self) -> (SegmentNumber, u64) {
         (self.segment.number, self.segment.tail)
     }
 
-    /// The groups whose entries keep segments older than the one being written, those with the
-    /// oldest first.
+    /// The groups that pin segments older than the current one, oldest segment first.
     #[must_use]
     pub fn segments_pinned(&self) -> Vec<PinnedGroup> {
         self.pinned_before(self.segment.number)
@@ -377,13 +372,13 @@ impl<D: Disk> WalWriter<D> {
         WriteReceipt { places }
     }
 
-    /// Writes the batch that the buffers hold, and flushes it.
-    fn put_batch(&mut self) -> Result<(), WriteError> {
+    /// Writes and flushes the batch in `buffers`.
+    fn write_batch(&mut self) -> Result<(), WriteError> {
         let segment = &self.segment;
         let name = &segment.name;
         let mirror_low = segment.mirror_low - self.buffers.mirrors.len() as u64;
         let end = segment.tail + self.buffers.batch.len() as u64;
-        // Anywhere else the mark would be another block to flush.
+        // Appending the previous batch's mark here avoids flushing another block.
         self.buffers.batch.extend_from_slice(&segment.last_mark.encode(end, &segment.seal));
         let mut written = self.disk.write_at(name, segment.tail, &self.buffers.batch);
         if written.is_ok() && !self.buffers.mirrors.is_empty() && !mutant!(HardStateMirrorNotWritten) {
@@ -400,15 +395,14 @@ impl<D: Disk> WalWriter<D> {
         self.counters.batches += 1;
         self.counters.bytes += (self.buffers.batch.len() + self.buffers.mirrors.len()) as u64;
         if !mutant!(FlushMarkOnlyAtRotation) {
-            self.note_flushed();
+            self.write_flush_note();
         }
         Ok(())
     }
 
-    /// Notes beside the segments that everything up to the tail is durable. The log does not rest on that: where it
-    /// cannot be written an older note stands, which is as true.
-    fn note_flushed(&mut self) {
-        if self.notes {
+    /// Writes the flush note for the current tail. Errors are ignored, because an older note is still true.
+    fn write_flush_note(&mut self) {
+        if self.has_note_file {
             let Mark { sequence, end } = self.segment.last_mark;
             let end = SegmentEnd { segment: self.segment.number, offset: end, sequence };
             let flushed = Flushed { log: self.log, boot: self.boot, end };

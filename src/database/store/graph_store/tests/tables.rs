@@ -1,4 +1,4 @@
-//! What only sorted tables do: flushes and merges beside readers, groups that end at once, crashes.
+//! Tests specific to the LSM store: flushes and compactions under concurrent reads, dropping groups, and crashes.
 
 use std::{
     path::Path,
@@ -8,7 +8,7 @@ use std::{
 
 use super::*;
 
-/// So little memory that rows leave it all the time.
+/// A write buffer so small that it flushes constantly.
 fn small() -> TablesOptions {
     TablesOptions { write_buffer_bytes: 2_000, cache_bytes: 100_000, ..TablesOptions::default() }
 }
@@ -53,13 +53,12 @@ fn any_steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// Reads and views show an ordered map; a crash leaves what was there behind one of the commits, and never an
-    /// earlier one than was made durable.
+    /// Reads and views match an ordered map. A crash leaves the state as of some commit, no older than the last durable one.
     #[test]
     fn it_is_an_ordered_map_that_loses_only_the_newest_commits(steps in any_steps()) {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut store = open(directory.path());
-        // What there was behind each commit since the last that is known to be durable.
+        // The state after each commit since the last one known to be durable.
         let (mut past, mut views) = (vec![Map::new()], Vec::new());
         for step in steps {
             let mut now = past.last().expect("never empty").clone();
@@ -167,7 +166,7 @@ fn the_disk_is_locked_while_it_is_open_and_given_back_when_groups_end() {
     assert!(before > 300_000);
     store.end_group(GroupId(1)).unwrap();
     assert_eq!(all(&store), []);
-    // Merges come with the tables that follow.
+    // Further flushes trigger the compactions.
     for id in 0..40_u8 {
         put(&store, &[0, 0, 0, 2, id], b"another group's row");
         store.persist().unwrap();
@@ -179,7 +178,7 @@ fn the_disk_is_locked_while_it_is_open_and_given_back_when_groups_end() {
     assert!(TablesStore::open(&file, &small()).is_err());
 }
 
-/// Flips a bit in one block of the largest table, behind those that say where the groups are.
+/// Flips a bit in one block of the largest table, after the store's metadata rows.
 fn damage(directory: &Path) {
     let tables = std::fs::read_dir(directory.join("1/tables")).unwrap().map(|entry| entry.unwrap().path());
     let largest = tables.max_by_key(|path| path.metadata().unwrap().len()).expect("there is a table");
@@ -235,7 +234,7 @@ fn a_damaged_table_costs_only_the_groups_whose_rows_were_in_the_damaged_block() 
     assert_eq!(found.iter().filter(|whole| **whole).count(), sound, "{found:?}");
     assert_eq!(store.get(&[0, 0, 0, 9, 1]).unwrap().as_deref(), Some(&b"new"[..]));
 
-    // What is lost is neither read nor written, until it begins anew.
+    // A lost group can be neither read nor written until it is recreated.
     let key = [0, 0, 0, lost[0], 99];
     let mut batch = Batch::new();
     batch.put(key.to_vec(), &b"x"[..]);

@@ -149,7 +149,7 @@ impl Scheduler {
         let done = if let Ok(permit) = permit {
             start(Some(permit)).await
         } else {
-            // A task waits in the caller's place, who may be paused and would sit on the permit.
+            // A task waits instead of the caller, which may be paused and would then hold the permit idle.
             let (steps, mut waiting) = (Arc::clone(&self.steps), JoinSet::new());
             waiting.spawn(async move { start(steps.acquire_owned().await.ok()).await });
             waiting.join_next().await.expect("it was spawned").flatten()

@@ -1,7 +1,7 @@
 //! CPU slots: bound how many long computations run at once.
 //!
-//! Tenants take turns. The waiters of one are served by virtual deadline: arrival time plus the CPU time already used. A statement of 20 ms overtakes endless
-//! ones, which take turns among themselves and never starve.
+//! Tenants take turns. A tenant's waiters are served by virtual deadline: arrival time plus the CPU time already used. A
+//! statement of 20 ms overtakes endless ones, which take turns among themselves and never starve.
 
 use std::{
     collections::BTreeMap,
@@ -44,7 +44,7 @@ impl Queue {
     }
 }
 
-/// The right to compute, until dropped.
+/// A CPU slot, released on drop.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: Arc<Slots>,
@@ -57,14 +57,14 @@ impl Slots {
         Arc::new(Self { count, queue: Mutex::default() })
     }
 
-    /// Blocks until it is the caller's turn. `None`: `gives_up` said so first.
+    /// Blocks until it is the caller's turn. Returns `None` if `gives_up` returns true first.
     pub(super) fn acquire(
         self: &Arc<Self>,
         tenant: u32,
         used: Duration,
         gives_up: &dyn Fn() -> bool,
     ) -> Option<Slot> {
-        // The planner goes on after a failed checkpoint, and must not wait at each further one.
+        // The planner continues after a failed checkpoint, and must not wait at each further one.
         if gives_up() {
             return None;
         }

@@ -19,7 +19,7 @@ struct Ledger {
     held: BTreeMap<u32, usize>,
 }
 
-/// The right to a thread, until dropped.
+/// A permit for one thread, released on drop.
 #[derive(Debug)]
 pub(super) struct ThreadPermit {
     threads: Arc<Threads>,
@@ -31,7 +31,7 @@ impl Threads {
         Arc::new(Self(Mutex::new(Ledger { regular, total: 0, held: BTreeMap::new() })))
     }
 
-    /// A thread for a job that cannot go on without one.
+    /// A thread for a job that cannot continue without one.
     pub(super) fn try_acquire(self: &Arc<Self>, tenant: u32) -> Option<ThreadPermit> {
         self.acquire_if(tenant, |ledger| {
             let left = (ledger.regular + ledger.regular / 2).saturating_sub(ledger.total);

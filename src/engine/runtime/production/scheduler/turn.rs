@@ -49,8 +49,8 @@ pub(super) struct Turn {
     has_overrun: bool,
 }
 
-/// Lets the scheduler move, pause or stop the job on this thread. Outside a job it does nothing. It may block, until `gives_up`
-/// says otherwise, so the caller must hold no lock.
+/// Lets the scheduler move, pause or stop the job on this thread. Outside a job it does nothing. It may block until `gives_up`
+/// returns true, so the caller must hold no lock.
 pub fn checkpoint(step: Step, tenant: u32, gives_up: &dyn Fn() -> bool) -> Result<(), Interrupt> {
     CURRENT.with_borrow_mut(|turn| turn.as_mut().map_or(Ok(()), |turn| turn.check(step, tenant, gives_up)))
 }
@@ -88,7 +88,7 @@ pub(super) fn has_own_thread() -> bool {
     CURRENT.with_borrow(|turn| turn.as_ref().is_some_and(|turn| turn.thread.is_some()))
 }
 
-/// Runs `work` in the caller's task, on any runtime, as long as it is short. `None`: it was not, and has failed at a checkpoint.
+/// Runs `work` in the caller's task, on any runtime, as long as it is short. Returns `None` if it overran and failed at a checkpoint.
 pub async fn attempt<T, E>(mut work: Pin<&mut impl Future<Output = Result<T, E>>>) -> Option<Result<T, E>> {
     let mut turn = Turn::new(None);
     let result = poll_fn(|context| turn.poll(work.as_mut(), context)).await;

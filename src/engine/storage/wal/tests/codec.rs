@@ -1,4 +1,4 @@
-//! Every structure comes back from its bytes, and no other bytes pass for it.
+//! Every structure round-trips, and corrupt bytes are rejected.
 
 use alloc::vec::Vec;
 
@@ -21,7 +21,7 @@ fn seal() -> Seal {
     Seal::new(LOG, SegmentNumber(7))
 }
 
-/// What a log can reach.
+/// A valid index, term or epoch.
 fn number() -> impl Strategy<Value = u64> + Clone {
     0..=u64::MAX >> 1
 }
@@ -57,7 +57,7 @@ fn kind() -> impl Strategy<Value = RecordKind> {
 
 proptest! {
     #[test]
-    fn records_come_back(
+    fn records_round_trip(
         kind in kind(), group: u32, chain: u64, first: bool, payload_bytes: u32, payload_checksum: u32,
         offset: u64, flip in 0..48_usize * 8,
     ) {
@@ -74,7 +74,7 @@ proptest! {
     }
 
     #[test]
-    fn batches_and_marks_come_back(
+    fn batches_and_marks_round_trip(
         sequence in sequence(), boot: u64, body_bytes: u32, records: u32, offset: u64, end in end(),
         flip in 0..48_usize * 8,
     ) {
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn mirrors_come_back(
+    fn mirrors_round_trip(
         sequence in sequence(), record: u64, group: u32, chain: u64, first: bool, payload_bytes: u32,
         (term, vote, millis) in (number(), any::<Option<u64>>(), any::<u32>()), offset: u64,
         flip in 0..64_usize * 8,
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn checkpoints_come_back(
+    fn checkpoints_round_trip(
         term in number(), vote: Option<u64>, index in number(), voters in 0..9_u64, entries_follow: bool,
         damage: Option<[u64; 5]>, cut in 0..80_usize, millis: u32,
     ) {
@@ -125,7 +125,7 @@ proptest! {
     }
 
     #[test]
-    fn segment_headers_come_back(
+    fn segment_headers_round_trip(
         segment in 2..u32::MAX, older: u32, boot in number(), length: u64,
         previous in prop::option::of((end(), sequence())), flip in 0..128_usize * 8,
     ) {
@@ -144,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..200), offset: u64) {
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), offset: u64) {
         prop_assert_eq!(RecordHeader::decode(&bytes, offset, &seal()), None);
         prop_assert_eq!(BatchHeader::decode(&bytes, offset, &seal()), None);
         prop_assert_eq!(Mirror::decode(&bytes, offset, &seal()), None);
@@ -153,9 +153,9 @@ proptest! {
     }
 }
 
-/// A right checksum does not make a number possible: no log has counted so far, and none could go on.
+/// Out-of-range numbers are rejected even under a valid checksum.
 #[test]
-fn what_no_log_can_reach_is_no_structure() {
+fn out_of_range_values_are_rejected() {
     let (far, sequence) = (u64::MAX - 1, BatchSequence(u64::MAX - 1));
     let header = SegmentHeader {
         log: LOG,
@@ -202,7 +202,7 @@ fn what_no_log_can_reach_is_no_structure() {
     assert_eq!(record(RecordKind::Install(position(far, 1))), None);
     assert_eq!(record(RecordKind::Truncate(Index(far))), None);
     assert_eq!(record(RecordKind::HardState(hard_state(far, None))), None);
-    // A remote may call itself what it likes and still be voted for.
+    // A vote may name any replica id.
     assert!(record(RecordKind::HardState(hard_state(1, Some(far)))).is_some());
 }
 

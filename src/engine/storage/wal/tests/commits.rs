@@ -59,7 +59,7 @@ fn a_power_failure_leaves_the_old_points_or_the_new_ones() {
 }
 
 #[test]
-fn a_damaged_file_gives_way_to_the_other_one() {
+fn a_damaged_file_falls_back_to_the_other_one() {
     for bit in 0..19 * 8 {
         let (_, mut disk) = stored(&[points(1, 300), points(1, 301)]);
         disk.flip_bit(FILES[0], bit as usize / 8, bit);

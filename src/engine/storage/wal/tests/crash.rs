@@ -1,4 +1,4 @@
-//! Crashes at every change the log makes on disk: nothing acknowledged is lost, nothing is invented.
+//! Crashes at every disk operation: nothing acknowledged is lost, and nothing is invented.
 
 use alloc::{format, rc::Rc, string::String, vec::Vec};
 use core::cell::RefCell;
@@ -22,7 +22,7 @@ fn long_script() -> Vec<Vec<GroupWrite>> {
     script
 }
 
-/// What may come back: the state when the last write was acknowledged, or also the next write.
+/// Returns the disk and the two valid outcomes: the state after the last acknowledged write, and after the next one.
 fn run_until_power_fails(disk: MemDisk) -> (MemDisk, Model, Model) {
     let (mut before, mut after) = (Model::new(), Model::new());
     let shared = SharedDisk(Rc::new(RefCell::new(disk)));
@@ -43,7 +43,7 @@ fn is_allowed(found: &Model, before: &Model, after: &Model) -> bool {
     if found == before || found == after {
         return true;
     }
-    // A vote that was about to be promised may come back alone, from its second copy.
+    // An unacknowledged vote may survive alone, through its mirror.
     let promised =
         |id: &GroupId, hard: HardState| after.get(id).is_some_and(|group| group.hard_state == hard);
     found.len() == before.len()
@@ -53,7 +53,7 @@ fn is_allowed(found: &Model, before: &Model, after: &Model) -> bool {
         })
 }
 
-fn check_sound(recovery: &Recovery) {
+fn check_undamaged(recovery: &Recovery) {
     assert_eq!(recovery.damage, [], "a crash is no damage");
     assert!(recovery.groups.values().all(|group| group.damage.is_none()));
 }
@@ -67,7 +67,7 @@ fn chooser(mut state: u64) -> impl FnMut(usize) -> usize {
 }
 
 #[test]
-fn power_may_fail_at_every_change() {
+fn power_may_fail_at_every_operation() {
     let mut whole = MemDisk::new();
     whole.cut_power_at(u64::MAX - 1);
     let (disk, _, _) = run_until_power_fails(whole);
@@ -81,13 +81,13 @@ fn power_may_fail_at_every_change() {
         let random = (0..6).map(|seed| disk.clone().crash(chooser(cut * 100 + seed)));
         for crashed in crashed.chain(random) {
             let (mut writer, recovery) = open(crashed);
-            check_sound(&recovery);
+            check_undamaged(&recovery);
             let found = read_all(writer.disk(), &recovery);
             assert!(is_allowed(&found, &before, &after), "cut at {cut}: {found:?}\n{before:?}\n{after:?}");
-            // And it goes on from there.
-            writer.write(&[genesis(9), append(9, 2..=3, 1)]).expect("a sound disk takes it");
+            // The recovered log accepts further writes.
+            writer.write(&[genesis(9), append(9, 2..=3, 1)]).expect("the write succeeds");
             let (again, recovery) = open(writer.disk().clone().crash(|_| 0));
-            check_sound(&recovery);
+            check_undamaged(&recovery);
             let mut expected = found;
             apply(&mut expected, &genesis(9));
             apply(&mut expected, &append(9, 2..=3, 1));
@@ -101,40 +101,39 @@ fn power_may_fail_while_a_log_is_opened() {
     let mut model = Model::new();
     let (mut writer, _) = open(MemDisk::new());
     for writes in long_script() {
-        writer.write(&writes).expect("a sound disk takes it");
+        writer.write(&writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(&mut model, write));
     }
     let sound = writer.disk().clone().crash(|_| 0);
-    // More changes than an opening makes: at the last ones the power does not fail.
+    // Opening takes fewer operations than this, so the last rounds have no power failure.
     for cut in 0..20 {
         for choice in 0..4 {
             let mut disk = sound.clone();
             disk.cut_power_at(cut);
             let left = disk_after_opening(disk);
             let (again, recovery) = open(left.clone().crash(chooser(cut * 10 + choice)));
-            check_sound(&recovery);
+            check_undamaged(&recovery);
             assert_eq!(read_all(again.disk(), &recovery), model);
         }
     }
 }
 
-/// Restarts on a disk whose process died and whose machine did not, then lets the power fail: what
-/// the restart read must be found again.
+/// Restarts after a process crash, then cuts the power. Everything that the restart read must survive.
 fn check_restart_then_power_failure(left: &MemDisk, before: &Model, after: &Model, what: &str) {
     let (writer, recovery) = open(left.clone().process_died());
-    check_sound(&recovery);
+    check_undamaged(&recovery);
     let found = read_all(writer.disk(), &recovery);
     assert!(is_allowed(&found, before, after), "{what}: {found:?}\n{before:?}\n{after:?}");
     let random = (0..4).map(|seed| writer.disk().clone().crash(chooser(seed)));
     for crashed in [writer.disk().clone().crash(|_| 0)].into_iter().chain(random) {
         let (again, recovery) = open(crashed);
-        check_sound(&recovery);
+        check_undamaged(&recovery);
         assert_eq!(read_all(again.disk(), &recovery), found, "{what}");
     }
 }
 
 #[test]
-fn what_a_restart_reads_from_the_cache_survives_a_later_power_failure() {
+fn data_recovered_from_the_page_cache_survives_a_later_power_failure() {
     let (disk, _, _) = run_until_power_fails(MemDisk::new());
     for cut in 0..disk.operations() {
         let mut disk = MemDisk::new();

@@ -1,4 +1,4 @@
-//! Damage anywhere in the log: found, named, and never repaired by forgetting. What is lost at its end is in `end`.
+//! Corruption anywhere in the log is detected and reported, never silently dropped. `end` covers a lost tail.
 
 use alloc::vec::Vec;
 
@@ -19,15 +19,15 @@ use super::{
     open, options, script, vote,
 };
 
-/// The script, closed: its last batch is marked too.
+/// Runs the script and closes the log, so that the last batch has a mark too.
 fn closed() -> (MemDisk, Model) {
     let mut model = Model::new();
     let (mut writer, _) = open(MemDisk::new());
     for writes in script() {
-        writer.write(&writes).expect("a sound disk takes it");
+        writer.write(&writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(&mut model, write));
     }
-    (writer.close().expect("a sound disk takes it"), model)
+    (writer.close().expect("the write succeeds"), model)
 }
 
 /// Asserts that every group is as the model says or known to be damaged; returns the damaged ones.
@@ -45,9 +45,9 @@ pub(super) fn check_nothing_silent(disk: &MemDisk, recovery: &Recovery, model: &
     damaged
 }
 
-/// Every byte that means something, and some that do not.
+/// The offsets near nonzero bytes, and a sample of the others.
 pub(super) fn offsets(disk: &MemDisk, name: &str) -> Vec<usize> {
-    let bytes = disk.contents(name).expect("it is there");
+    let bytes = disk.contents(name).expect("it exists");
     let near_something =
         |offset: usize| bytes[offset.saturating_sub(8)..bytes.len().min(offset + 8)].iter().any(|&b| b != 0);
     (0..bytes.len()).filter(|&offset| near_something(offset) || offset % 61 == 0).collect()
@@ -79,7 +79,7 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_or_harmless() {
     let (disk, mut model) = closed();
     let (mut writer, _) = open(disk);
     let more = [append(1, 13..=14, 5), vote(2, 8, 3)];
-    writer.write(&more).expect("a sound disk takes it");
+    writer.write(&more).expect("the write succeeds");
     more.iter().for_each(|write| apply(&mut model, write));
     let disk = writer.disk().clone();
     let name = segment_name(SegmentNumber(1));
@@ -95,13 +95,13 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_or_harmless() {
 }
 
 #[test]
-fn a_damaged_batch_header_behind_a_damaged_entry_loses_no_more_than_the_entry() {
+fn a_damaged_batch_header_after_a_damaged_entry_loses_only_the_entry() {
     let (mut writer, _) = open(closed().0);
-    let receipt = writer.write(&[append(1, 13..=13, 5)]).expect("a sound disk takes it");
+    let receipt = writer.write(&[append(1, 13..=13, 5)]).expect("the write succeeds");
     let (_, entry, place) = *receipt.places.last().expect("an entry was written");
     let (segment, header) = writer.tail();
-    writer.write(&[vote(2, 8, 3)]).expect("a sound disk takes it");
-    let mut disk = writer.close().expect("a sound disk takes it");
+    writer.write(&[vote(2, 8, 3)]).expect("the write succeeds");
+    let mut disk = writer.close().expect("the write succeeds");
     let name = segment_name(segment);
     disk.flip_bit(&name, usize::try_from(place.offset).unwrap() + RECORD_HEADER_BYTES, 0);
     disk.flip_bit(&name, usize::try_from(header).unwrap() + 16, 0);
@@ -115,7 +115,7 @@ fn a_damaged_batch_header_behind_a_damaged_entry_loses_no_more_than_the_entry() 
 fn a_lost_sector_anywhere_is_found_or_harmless() {
     let (disk, model) = closed();
     let name = segment_name(SegmentNumber(1));
-    let length = disk.contents(&name).expect("it is there").len();
+    let length = disk.contents(&name).expect("it exists").len();
     for offset in (0..length).step_by(512) {
         let mut broken = disk.clone();
         broken.lose_sector(&name, offset);
@@ -125,15 +125,15 @@ fn a_lost_sector_anywhere_is_found_or_harmless() {
 }
 
 #[test]
-fn a_write_that_went_elsewhere_is_found_or_harmless() {
+fn a_misdirected_write_is_found_or_harmless() {
     let (disk, mut model) = closed();
     let (mut writer, _) = open(disk);
     let more = [append(1, 13..=14, 5), vote(2, 8, 3)];
-    writer.write(&more).expect("a sound disk takes it");
+    writer.write(&more).expect("the write succeeds");
     more.iter().for_each(|write| apply(&mut model, write));
     let disk = writer.disk().clone();
     let name = segment_name(SegmentNumber(1));
-    let bytes = disk.contents(&name).expect("it is there");
+    let bytes = disk.contents(&name).expect("it exists");
     let written = |at: &usize| bytes[*at..at + 512].iter().any(|&byte| byte != 0);
     let sectors: Vec<usize> = (0..bytes.len()).step_by(512).filter(written).collect();
     let mut found = 0;
@@ -150,12 +150,12 @@ fn a_write_that_went_elsewhere_is_found_or_harmless() {
 
 /// Offset of the first byte of this text in a segment.
 fn find(disk: &MemDisk, name: &str, text: &str) -> usize {
-    let bytes = disk.contents(name).expect("it is there");
+    let bytes = disk.contents(name).expect("it exists");
     bytes.windows(text.len()).position(|window| window == text.as_bytes()).expect("it was written")
 }
 
 #[test]
-fn a_damaged_entry_is_named_and_its_group_alone_suffers() {
+fn a_damaged_entry_is_reported_and_affects_only_its_group() {
     let (mut disk, model) = closed();
     let name = segment_name(SegmentNumber(1));
     let at = find(&disk, &name, "group 1 entry 8 term 2");
@@ -176,7 +176,7 @@ fn a_damaged_entry_is_named_and_its_group_alone_suffers() {
 
 /// The map may name a replica that has not written yet.
 #[test]
-fn a_damaged_entry_says_nothing_of_an_expected_group() {
+fn a_damaged_entry_does_not_mark_an_absent_group_as_lost() {
     let ((mut disk, _), name) = (closed(), segment_name(SegmentNumber(1)));
     let at = find(&disk, &name, "group 1 entry 8 term 2");
     disk.flip_bit(&name, at, 1);
@@ -207,17 +207,17 @@ fn damage_outlives_segments_and_restarts_until_the_group_is_removed() {
     assert_eq!(recovery.groups[&GroupId(1)].last(), meta(1, 1).position);
 }
 
-/// The disk as a released version leaves it, or a power failure before any note was written back.
+/// Removes the flush notes, as in a released version or after a power failure before their write-back.
 pub(super) fn without_notes(mut disk: MemDisk) -> MemDisk {
     Disk::remove(&mut disk, FLUSHED_FILE).expect("in memory");
     disk
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_one_that_was_complete_is_not() {
+fn a_torn_tail_is_truncated_but_a_completed_batch_is_not() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1)]).expect("a sound disk takes it");
-    writer.write(&[append(1, 2..=2, 1)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1)]).expect("the write succeeds");
+    writer.write(&[append(1, 2..=2, 1)]).expect("the write succeeds");
     let name = segment_name(SegmentNumber(1));
     let break_last = |mut disk: MemDisk| {
         let at = find(&disk, &name, "group 1 entry 2");
@@ -230,7 +230,7 @@ fn a_torn_tail_is_cut_and_one_that_was_complete_is_not() {
     assert!(torn.torn.is_some());
     let noted = break_last(writer.disk().clone());
     assert!(noted.groups[&GroupId(1)].damage.is_some() && noted.torn.is_none(), "{noted:?}");
-    writer.write(&[genesis(2)]).expect("a sound disk takes it");
+    writer.write(&[genesis(2)]).expect("the write succeeds");
     let marked = break_last(without_notes(writer.disk().clone()));
     assert!(marked.groups[&GroupId(1)].damage.is_some());
 }
@@ -238,13 +238,13 @@ fn a_torn_tail_is_cut_and_one_that_was_complete_is_not() {
 #[test]
 fn a_mark_alone_tells_damage_from_a_torn_tail() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1)]).expect("a sound disk takes it");
-    writer.write(&[append(1, 2..=2, 1)]).expect("a sound disk takes it");
-    let tail = writer.disk().contents(&segment_name(SegmentNumber(1))).expect("it is there").to_vec();
-    writer.write(&[genesis(2)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1)]).expect("the write succeeds");
+    writer.write(&[append(1, 2..=2, 1)]).expect("the write succeeds");
+    let tail = writer.disk().contents(&segment_name(SegmentNumber(1))).expect("it exists").to_vec();
+    writer.write(&[genesis(2)]).expect("the write succeeds");
     // The disk loses all it was told after the first batch, except the last mark.
     let name = segment_name(SegmentNumber(1));
-    let mut bytes = writer.disk().contents(&name).expect("it is there").to_vec();
+    let mut bytes = writer.disk().contents(&name).expect("it exists").to_vec();
     let start = tail.windows(15).position(|window| window == b"group 1 entry 2").expect("it was written");
     let mark = bytes.windows(4).rposition(|window| window == b"KDBm").expect("it was written");
     bytes[start - RECORD_HEADER_BYTES - 56..mark].fill(0);
@@ -260,13 +260,13 @@ fn a_hard_state_survives_the_loss_of_either_copy() {
     let (mut writer, _) = open(MemDisk::new());
     let mut model = Model::new();
     for write in [genesis(1), genesis(2), vote(1, 5, 2), append(2, 2..=2, 1)] {
-        writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it");
+        writer.write(core::slice::from_ref(&write)).expect("the write succeeds");
         apply(&mut model, &write);
     }
-    let sound = writer.close().expect("a sound disk takes it");
+    let sound = writer.close().expect("the write succeeds");
     let name = segment_name(SegmentNumber(1));
-    // The record of the vote: the batch behind those of two groups' beginnings.
-    let bytes = sound.contents(&name).expect("it is there").to_vec();
+    // Find the vote's record, in the batch after those that create the two groups.
+    let bytes = sound.contents(&name).expect("it exists").to_vec();
     let vote_term = 5_u64.to_le_bytes();
     let copies: Vec<_> = (usize::try_from(DATA_START).unwrap()..bytes.len() - 8)
         .step_by(8)
@@ -292,8 +292,8 @@ fn a_hard_state_survives_the_loss_of_either_copy() {
 #[test]
 fn a_vote_in_the_last_batch_survives_the_loss_of_that_batch() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1)]).expect("a sound disk takes it");
-    writer.write(&[vote(1, 5, 2)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1)]).expect("the write succeeds");
+    writer.write(&[vote(1, 5, 2)]).expect("the write succeeds");
     let mut disk = writer.disk().clone();
     let name = segment_name(SegmentNumber(1));
     // The first copy is the record; no mark tells that its batch was complete.
@@ -305,26 +305,26 @@ fn a_vote_in_the_last_batch_survives_the_loss_of_that_batch() {
 #[test]
 fn a_promise_in_the_last_batch_survives_the_loss_of_that_batch() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1)]).expect("the write succeeds");
     let voted = vote(1, 5, 2);
-    writer.write(core::slice::from_ref(&voted)).expect("a sound disk takes it");
+    writer.write(core::slice::from_ref(&voted)).expect("the write succeeds");
     let promise = Promise::from_millis(300);
     let promised = voted.hard_state.map(|voted| HardState { promise, ..voted });
-    writer.write(&[GroupWrite { hard_state: promised, ..voted }]).expect("a sound disk takes it");
+    writer.write(&[GroupWrite { hard_state: promised, ..voted }]).expect("the write succeeds");
     let mut disk = writer.disk().clone();
     let name = segment_name(SegmentNumber(1));
-    let (first, bytes) = (find_term(&disk, &name, 5), disk.contents(&name).expect("it is there"));
+    let (first, bytes) = (find_term(&disk, &name, 5), disk.contents(&name).expect("it exists"));
     let again = bytes[first + 8..].windows(8).position(|window| window == 5_u64.to_le_bytes());
     disk.flip_bit(&name, first + 8 + again.expect("the second record"), 3);
     let (_, recovery) = open(disk);
     assert_eq!(Some(recovery.groups[&GroupId(1)].hard_state), promised);
 }
 
-/// Where a term first stands on the disk.
+/// The first offset at which a term is stored.
 fn find_term(disk: &MemDisk, name: &str, term: u64) -> usize {
-    let bytes = disk.contents(name).expect("it is there");
+    let bytes = disk.contents(name).expect("it exists");
     let mut offsets = (usize::try_from(DATA_START).expect("small")..bytes.len() - 8).step_by(8);
-    offsets.find(|&at| bytes[at..at + 8] == term.to_le_bytes()).expect("it is there")
+    offsets.find(|&at| bytes[at..at + 8] == term.to_le_bytes()).expect("it exists")
 }
 
 #[test]
@@ -345,17 +345,17 @@ fn one_copy_of_a_header_and_one_mark_are_enough() {
 }
 
 #[test]
-fn a_log_that_made_up_for_damage_still_does_when_it_is_opened_again() {
+fn segments_that_compensate_for_damage_are_kept_across_restarts() {
     let mut model = Model::new();
     let (mut writer, _) = open(MemDisk::new());
     // The entry keeps the first segment, which alone says how the other group began.
     let first = [genesis(1), genesis(2), append(2, 2..=2, 1)];
-    writer.write(&first).expect("a sound disk takes it");
+    writer.write(&first).expect("the write succeeds");
     let (mut writer, _) = open(writer.disk().clone());
     let second = append(1, 2..=4, 1);
-    writer.write(core::slice::from_ref(&second)).expect("a sound disk takes it");
+    writer.write(core::slice::from_ref(&second)).expect("the write succeeds");
     first.iter().chain([&second]).for_each(|write| apply(&mut model, write));
-    let mut disk = writer.close().expect("a sound disk takes it");
+    let mut disk = writer.close().expect("the write succeeds");
     // The first record of the second segment's checkpoint.
     let record = usize::try_from(DATA_START).unwrap() + BATCH_HEADER_BYTES;
     disk.flip_bit(&segment_name(SegmentNumber(2)), record, 0);
@@ -367,7 +367,7 @@ fn a_log_that_made_up_for_damage_still_does_when_it_is_opened_again() {
 }
 
 #[test]
-fn a_missing_segment_damages_those_who_had_entries_there() {
+fn a_missing_segment_damages_the_groups_with_entries_in_it() {
     let keep_all = WalOptions { rewrite_bytes_max: 0, ..options() };
     let open = |disk: MemDisk| WalWriter::open(disk, keep_all).expect("it opens");
     let (mut writer, _) = open(MemDisk::new());
@@ -384,7 +384,7 @@ fn a_missing_segment_damages_those_who_had_entries_there() {
     assert_eq!(recovery.groups[&GroupId(2)].damage, None, "the next checkpoint proves it complete");
 }
 
-/// Numbers that a disk made up cost no time and no memory.
+/// A corrupt segment number must not cost time or memory.
 #[test]
 fn a_gap_of_many_segments_is_one_damage() {
     let far = SegmentNumber(4_000_000_000);
@@ -406,12 +406,12 @@ fn a_gap_of_many_segments_is_one_damage() {
 }
 
 #[test]
-fn a_sealed_segment_that_was_cut_is_damaged_to_its_end() {
+fn a_truncated_sealed_segment_is_damaged_to_its_end() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1), append(1, 2..=9, 1)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1), append(1, 2..=9, 1)]).expect("the write succeeds");
     let (writer, _) = open(writer.disk().clone());
     let (mut disk, name) = (writer.disk().clone(), segment_name(SegmentNumber(1)));
-    let mut bytes = disk.contents(&name).expect("it is there").to_vec();
+    let mut bytes = disk.contents(&name).expect("it exists").to_vec();
     bytes.truncate(usize::try_from(DATA_START).unwrap() + 200);
     disk.put(&name, bytes);
     let (_, recovery) = open(disk);

@@ -1,4 +1,4 @@
-//! A log that lost its end: its newest segment, or what was written there last.
+//! Loss of the log's tail: the newest segment, or its last batches.
 
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 
@@ -21,7 +21,7 @@ fn killed() -> (MemDisk, Model) {
     let mut model = Model::new();
     let (mut writer, _) = open(MemDisk::new());
     let write = |writer: &mut WalWriter<MemDisk>, model: &mut Model, writes: &[GroupWrite]| {
-        writer.write(writes).expect("a sound disk takes it");
+        writer.write(writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(model, write));
     };
     script().iter().for_each(|writes| write(&mut writer, &mut model, writes));
@@ -36,9 +36,9 @@ fn newest() -> alloc::string::String {
     segment_name(SegmentNumber(2))
 }
 
-/// Every way to lose the end of the newest segment, from a byte on: it is cut there, or reads as zeros.
+/// Disks whose newest segment is truncated or zeroed from various offsets on.
 fn ends_lost(disk: &MemDisk) -> impl Iterator<Item = (usize, MemDisk)> {
-    let whole = disk.contents(&newest()).expect("it is there").to_vec();
+    let whole = disk.contents(&newest()).expect("it exists").to_vec();
     let starts: Vec<usize> = (0..whole.len()).step_by(200).collect();
     starts.into_iter().flat_map(move |start| {
         let (mut cut, mut zeroed) = (whole.clone(), whole.clone());
@@ -70,7 +70,7 @@ fn a_missing_newest_segment_is_noticed_and_stays_so() {
 }
 
 #[test]
-fn a_newest_segment_that_is_cut_or_zeroed_anywhere_is_noticed() {
+fn a_newest_segment_truncated_or_zeroed_anywhere_is_noticed() {
     let (disk, model) = killed();
     let mut found = 0;
     for (start, broken) in ends_lost(&disk) {
@@ -94,7 +94,7 @@ fn a_flipped_bit_in_a_log_that_was_not_closed_is_found_or_harmless() {
     }
 }
 
-/// The notes of single batches may be lost then, that of the segment's beginning is not.
+/// A power failure may lose the notes of single batches, but not the one flushed at rotation.
 #[test]
 fn a_missing_newest_segment_is_noticed_after_a_power_failure() {
     let (disk, model) = killed();
@@ -105,7 +105,7 @@ fn a_missing_newest_segment_is_noticed_after_a_power_failure() {
 }
 
 #[test]
-fn a_log_of_which_only_the_note_is_left_is_no_new_one() {
+fn a_log_with_only_its_flush_note_left_is_not_new() {
     let (mut disk, _) = killed();
     for segment in [1, 2] {
         Disk::remove(&mut disk, &segment_name(SegmentNumber(segment))).expect("in memory");
@@ -119,24 +119,24 @@ fn a_log_of_which_only_the_note_is_left_is_no_new_one() {
     }
 }
 
-/// A group whose every record is lost would begin anew, and promise again what it promised others.
+/// Otherwise a group that lost all its records would start afresh, and could vote twice.
 #[test]
 fn a_group_that_was_lost_with_the_end_stays_known() {
     let (mut writer, _) = open(MemDisk::new());
-    writer.write(&[genesis(1)]).expect("a sound disk takes it");
+    writer.write(&[genesis(1)]).expect("the write succeeds");
     let (mut writer, _) = open(writer.disk().clone());
-    writer.write(&[genesis(2)]).expect("a sound disk takes it");
+    writer.write(&[genesis(2)]).expect("the write succeeds");
     let mut disk = writer.disk().clone();
     Disk::remove(&mut disk, &newest()).expect("in memory");
     let expected = BTreeSet::from([GroupId(1), GroupId(2)]);
     let (mut writer, recovery) = WalWriter::open_with(disk, options(), &expected).expect("it opens");
     assert!(recovery.groups[&GroupId(2)].damage.is_some());
-    // The segments that tell of the loss go.
+    // Write until the segments that show the loss are deleted.
     writer.write(&[GroupWrite { remove: true, ..genesis(1) }]).expect("a new replica");
     let mut next = 2;
     while writer.segments().0 < SegmentNumber(5) {
         let purge = Some(super::meta(next, 1));
-        writer.write(&[GroupWrite { purge, ..append(1, next..=next, 1) }]).expect("a sound disk takes it");
+        writer.write(&[GroupWrite { purge, ..append(1, next..=next, 1) }]).expect("the write succeeds");
         next += 1;
     }
     let (mut writer, recovery) = open(writer.disk().clone());
@@ -148,13 +148,13 @@ fn a_group_that_was_lost_with_the_end_stays_known() {
 
 /// Released versions neither write the notes nor read them.
 #[test]
-fn a_log_that_an_older_program_went_on_with_is_sound() {
+fn a_log_continued_by_an_older_version_is_undamaged() {
     let (disk, mut model) = killed();
-    let old_notes = disk.contents(FLUSHED_FILE).expect("it is there").to_vec();
+    let old_notes = disk.contents(FLUSHED_FILE).expect("it exists").to_vec();
     let (mut writer, _) = open(without_notes(disk));
     for first in (16..400).step_by(4) {
         let write = append(1, first..=first + 3, 5);
-        writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it");
+        writer.write(core::slice::from_ref(&write)).expect("the write succeeds");
         apply(&mut model, &write);
         let mut disk = writer.disk().clone();
         disk.put(FLUSHED_FILE, old_notes.clone());
@@ -167,7 +167,7 @@ fn a_log_that_an_older_program_went_on_with_is_sound() {
 #[test]
 fn damaged_notes_are_harmless() {
     let (disk, model) = killed();
-    let notes = disk.contents(FLUSHED_FILE).expect("it is there").to_vec();
+    let notes = disk.contents(FLUSHED_FILE).expect("it exists").to_vec();
     let mut broken: Vec<MemDisk> = Vec::new();
     for offset in FLUSHED_OFFSETS {
         let offset = usize::try_from(offset).unwrap();

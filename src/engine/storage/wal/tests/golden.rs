@@ -1,4 +1,4 @@
-//! The bytes of version 1, for ever.
+//! Golden files that pin format version 1.
 
 use alloc::{format, vec::Vec};
 use std::path::PathBuf;
@@ -15,15 +15,15 @@ fn write_golden() -> (MemDisk, Model) {
     let mut model = Model::new();
     let (mut writer, _) = open(MemDisk::new());
     for writes in script() {
-        writer.write(&writes).expect("a sound disk takes it");
+        writer.write(&writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(&mut model, write));
     }
-    let (mut writer, _) = open(writer.close().expect("a sound disk takes it"));
+    let (mut writer, _) = open(writer.close().expect("the write succeeds"));
     for write in [append(1, 13..=14, 5), append(2, 7..=7, 2)] {
-        writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it");
+        writer.write(core::slice::from_ref(&write)).expect("the write succeeds");
         apply(&mut model, &write);
     }
-    (writer.close().expect("a sound disk takes it"), model)
+    (writer.close().expect("the write succeeds"), model)
 }
 
 fn path(name: &str) -> PathBuf {
@@ -38,7 +38,7 @@ fn names() -> Vec<alloc::string::String> {
 fn writing_gives_the_golden_bytes() {
     let (disk, _) = write_golden();
     for name in names() {
-        let written = disk.contents(&name).expect("it is there");
+        let written = disk.contents(&name).expect("it exists");
         if std::env::var_os("KOTOBA_WRITE_GOLDEN").is_some() {
             std::fs::write(path(&name), written).expect("the repository is writable");
         }

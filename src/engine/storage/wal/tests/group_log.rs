@@ -36,7 +36,7 @@ fn drive(log: &mut GroupLog<MemDisk>, replica: &mut Replica, input: Input) -> Ve
             Output::Write(plan) => replica.written(now, log.write(plan).expect("there is room")),
             Output::Commit(upto) => {
                 commands
-                    .extend(log.committed(upto).expect("it is there").into_iter().map(|entry| entry.payload));
+                    .extend(log.committed(upto).expect("it exists").into_iter().map(|entry| entry.payload));
             }
             Output::Purge(meta) => log.purge(*meta).expect("there is room"),
             _ => {}
@@ -46,10 +46,10 @@ fn drive(log: &mut GroupLog<MemDisk>, replica: &mut Replica, input: Input) -> Ve
 }
 
 #[test]
-fn a_restart_hands_out_the_log_again_and_goes_on() {
+fn a_restart_replays_the_log_and_continues() {
     let (mut log, mut replica) = open(MemDisk::new());
     assert!(drive(&mut log, &mut replica, Input::Tick).is_empty());
-    // More than stays in memory.
+    // More than the cache holds.
     let commands: Vec<_> = (0..200_u8).map(|number| Bytes::from(vec![number; 40_000])).collect();
     for commands in commands.chunks(10) {
         let input = log.propose(commands.iter().cloned());
@@ -90,25 +90,25 @@ fn packet(without_payloads: bool) -> Packet {
 }
 
 #[test]
-fn packets_arrive_as_sent_with_their_members() {
+fn packets_round_trip_with_their_configurations() {
     let sent = packet(false);
     assert_eq!(Packet::decode(sent.encode().into()), Ok(sent.clone()));
-    // What a follower has to learn from the entries does not depend on the sender's word.
+    // The receiver derives the configurations from the entries, not from the sender's list.
     let mut silent = sent.clone();
-    let Body::Append(append) = &mut silent.message.body else { unreachable!("it is one") };
+    let Body::Append(append) = &mut silent.message.body else { unreachable!("the packet is an append") };
     append.configurations = Vec::new().into();
     assert_eq!(Packet::decode(silent.encode().into()), Ok(sent));
 }
 
 #[test]
-fn a_witness_is_sent_the_members_only() {
+fn a_witness_is_sent_only_configurations() {
     let arrived = Packet::decode(packet(true).encode().into()).expect("it is well formed");
     let Payload::Entries(entries) = arrived.payload else { panic!("the entries are named") };
     assert!(entries[0].1.is_empty() && !entries[2].1.is_empty());
 }
 
 #[test]
-fn a_part_of_a_snapshot_is_as_long_as_it_says() {
+fn a_snapshot_chunk_must_have_its_declared_length() {
     let meta = SnapshotMeta {
         position: Position::new(Index(4), Term(2)),
         configuration: Configuration::of_voters([ALONE]).expect("one voter"),
@@ -125,7 +125,7 @@ fn a_part_of_a_snapshot_is_as_long_as_it_says() {
 
 proptest! {
     #[test]
-    fn what_a_remote_sends_never_panics(changes in vec((any::<usize>(), any::<u8>()), 0..4), length in 0..200_usize) {
+    fn malformed_packets_never_panic(changes in vec((any::<usize>(), any::<u8>()), 0..4), length in 0..200_usize) {
         let mut bytes = packet(false).encode();
         for (at, byte) in changes {
             let at = 4 + at % (bytes.len() - 4);

@@ -29,41 +29,41 @@ proptest! {
     #[test]
     fn index_equals_a_list(changes in prop::collection::vec(change(), 0..80)) {
         let mut base = position(1, 1);
-        let mut twin: Vec<Term> = Vec::new();
+        let mut model: Vec<Term> = Vec::new();
         let mut index = EntryIndex::new(base);
         for change in changes {
-            let last = Index(base.index.0 + twin.len() as u64);
+            let last = Index(base.index.0 + model.len() as u64);
             match change {
                 Change::Push { more_term } => {
-                    let term = Term(twin.last().unwrap_or(&base.term).0 + u64::from(more_term));
+                    let term = Term(model.last().unwrap_or(&base.term).0 + u64::from(more_term));
                     let number = u32::try_from(last.0).unwrap();
                     index.push(term, Place { segment: Some(SegmentNumber(1 + number / 8)), offset: number, length: 1 });
-                    twin.push(term);
+                    model.push(term);
                 }
                 Change::Truncate { back } => {
-                    let keep = twin.len() - usize::try_from(back).unwrap().min(twin.len());
-                    twin.truncate(keep);
+                    let keep = model.len() - usize::try_from(back).unwrap().min(model.len());
+                    model.truncate(keep);
                     index.truncate(Index(base.index.0 + 1 + keep as u64));
                 }
                 Change::Purge { ahead } => {
-                    let gone = usize::try_from(ahead).unwrap().min(twin.len());
-                    let term = if gone == 0 { base.term } else { twin[gone - 1] };
-                    twin.drain(..gone);
+                    let gone = usize::try_from(ahead).unwrap().min(model.len());
+                    let term = if gone == 0 { base.term } else { model[gone - 1] };
+                    model.drain(..gone);
                     base = position(base.index.0 + gone as u64, term.0);
                     index.purge(base);
                 }
             }
-            let at = |n: usize| position(base.index.0 + 1 + n as u64, twin[n].0);
-            let all: Vec<_> = (0..twin.len()).map(at).collect();
+            let at = |n: usize| position(base.index.0 + 1 + n as u64, model[n].0);
+            let all: Vec<_> = (0..model.len()).map(at).collect();
             let found: Vec<_> = index.range(base.index.next(), index.last().index).map(|(at, _)| at).collect();
             prop_assert_eq!(&found, &all);
             prop_assert_eq!(index.last(), all.last().copied().unwrap_or(base));
-            prop_assert_eq!(index.len(), twin.len());
+            prop_assert_eq!(index.len(), model.len());
             prop_assert_eq!(index.term_at(base.index), Some(base.term));
             prop_assert!(all.iter().all(|&at| index.holds(at)));
             prop_assert_eq!(index.term_at(index.last().index.next()), None);
             let bytes: u64 = index.runs().iter().map(|run| run.bytes).sum();
-            prop_assert_eq!(bytes, twin.len() as u64);
+            prop_assert_eq!(bytes, model.len() as u64);
         }
     }
 }
@@ -120,7 +120,7 @@ fn eviction_takes_what_is_applied_and_durable_oldest_first() {
     let mut index = LogIndex::of_recovery(&recovery, 300);
     for write in [genesis(1), genesis(2), append(1, 2..=4, 1), append(2, 2..=4, 1)] {
         index.submitted(&write);
-        index.written(&writer.write(&[write]).expect("a sound disk takes it"));
+        index.written(&writer.write(&[write]).expect("the write succeeds"));
     }
     index.applied(GroupId(2), Index(4));
     let is_on_disk = |index: &LogIndex, group, at| {

@@ -1,4 +1,4 @@
-//! The log against a naive model of itself, on a disk that breaks.
+//! Tests of the log against a reference model, on a disk with fault injection.
 
 mod codec;
 mod commits;
@@ -8,7 +8,7 @@ mod end;
 mod golden;
 mod group_log;
 mod index;
-mod mending;
+mod repair;
 mod model;
 #[cfg(feature = "node")]
 mod os;
@@ -64,7 +64,7 @@ fn hard_state(term: u64, vote: Option<u64>) -> HardState {
     HardState { term: Term(term), vote: vote.map(ReplicaId), ..HardState::default() }
 }
 
-/// A group as bootstrap begins it: a snapshot at 1/1.
+/// Bootstraps a group with a snapshot at index 1, term 1.
 fn genesis(group: u32) -> GroupWrite {
     GroupWrite {
         hard_state: Some(hard_state(1, None)),

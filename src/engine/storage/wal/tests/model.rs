@@ -1,4 +1,4 @@
-//! The naive model: per group, a vector of entries.
+//! The reference model: a vector of entries per group.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -48,7 +48,7 @@ pub(super) fn apply(model: &mut Model, write: &GroupWrite) {
     }
 }
 
-/// A group as the log gives it back, every byte of its entries read from disk.
+/// A recovered group, with all its payloads read from disk.
 pub(super) fn read_group(disk: &MemDisk, recovery: &Recovery, id: GroupId) -> ModelGroup {
     let group = &recovery.groups[&id];
     let index = LogIndex::of_recovery(recovery, 0);
@@ -64,12 +64,12 @@ pub(super) fn read_group(disk: &MemDisk, recovery: &Recovery, id: GroupId) -> Mo
     ModelGroup { hard_state: group.hard_state, start: group.start.clone(), entries }
 }
 
-/// The whole log as it comes back.
+/// All recovered groups.
 pub(super) fn read_all(disk: &MemDisk, recovery: &Recovery) -> Model {
     recovery.groups.keys().map(|&id| (id, read_group(disk, recovery, id))).collect()
 }
 
-/// Asserts that the log comes back as the model says, without damage.
+/// Asserts that the recovered log is undamaged and equals the model.
 pub(super) fn check_equal(disk: &MemDisk, recovery: &Recovery, model: &Model) {
     assert_eq!(recovery.damage, []);
     assert!(recovery.groups.values().all(|group| group.damage.is_none()), "{recovery:?}");
@@ -82,12 +82,12 @@ pub(super) fn check_equal(disk: &MemDisk, recovery: &Recovery, model: &Model) {
 }
 
 #[test]
-fn script_comes_back_after_each_step() {
+fn the_script_is_recovered_after_each_step() {
     let mut model = Model::new();
     let (mut writer, recovery) = open(MemDisk::new());
     assert!(recovery.created && recovery.groups.is_empty());
     for writes in script() {
-        writer.write(&writes).expect("a sound disk takes it");
+        writer.write(&writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(&mut model, write));
         let (again, recovery) = open(writer.disk().clone());
         check_equal(again.disk(), &recovery, &model);
@@ -99,7 +99,7 @@ fn script_comes_back_after_each_step() {
 fn configurations_in_the_log_are_found() {
     let (mut writer, _) = open(MemDisk::new());
     for writes in &script()[..5] {
-        writer.write(writes).expect("a sound disk takes it");
+        writer.write(writes).expect("the write succeeds");
     }
     let (_, recovery) = open(writer.disk().clone());
     let found = &recovery.groups[&GroupId(2)].configurations;
@@ -111,8 +111,8 @@ fn configurations_in_the_log_are_found() {
 fn every_open_is_a_new_boot_and_a_new_segment() {
     let (mut writer, recovery) = open(MemDisk::new());
     assert_eq!(recovery.boot.0, 1);
-    writer.write(&[genesis(1), append(1, 2..=3, 1)]).expect("a sound disk takes it");
-    let mut disk = writer.close().expect("a sound disk takes it");
+    writer.write(&[genesis(1), append(1, 2..=3, 1)]).expect("the write succeeds");
+    let mut disk = writer.close().expect("the write succeeds");
     for boot in 2..12 {
         let (writer, recovery) = open(disk);
         assert_eq!((recovery.boot.0, writer.segments().1.0), (boot, u32::try_from(boot).unwrap()));
@@ -198,7 +198,7 @@ fn write_of(step: &Step, model: &Model) -> Option<GroupWrite> {
     })
 }
 
-/// Everything the index says of a group, in one list.
+/// All of a group's entries, read through the index.
 fn gather_all(index: &LogIndex, disk: &MemDisk, id: GroupId, group: &ModelGroup) -> Vec<Entry> {
     let Some(last) = group.entries.last() else { return Vec::new() };
     let mut runs = TermRuns::default();
@@ -219,7 +219,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn random_writes_come_back(steps in prop::collection::vec(step(), 1..60), cache in 0..6000_u64) {
+    fn random_writes_are_recovered(steps in prop::collection::vec(step(), 1..60), cache in 0..6000_u64) {
         let mut model = Model::new();
         let (mut writer, recovery) = open(MemDisk::new());
         let mut index = LogIndex::of_recovery(&recovery, cache);
@@ -227,7 +227,7 @@ proptest! {
             if let Some(write) = write_of(step, &model) {
                 index.submitted(&write);
                 apply(&mut model, &write);
-                index.written(&writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it"));
+                index.written(&writer.write(core::slice::from_ref(&write)).expect("the write succeeds"));
                 index.applied(write.group, Index(u64::MAX));
             } else if matches!(step, Step::Reopen) {
                 let (again, recovery) = open(writer.disk().clone());

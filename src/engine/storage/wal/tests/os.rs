@@ -26,14 +26,14 @@ fn start(writer: WalWriter<MemDisk>, spare: MemDisk) -> (WalHandle<u64>, Receive
     let (events, received) = channel();
     let mut hooks = WalHooks::new(move |event| drop(events.send(event)));
     hooks.full_poll_interval = Duration::from_millis(1);
-    (WalHandle::start(writer, spare, hooks).expect("threads are to be had"), received)
+    (WalHandle::start(writer, spare, hooks).expect("the threads start"), received)
 }
 
-fn answers(received: &Receiver<WalEvent<u64>>, count: usize) -> Vec<Completion<u64>> {
+fn await_completions(received: &Receiver<WalEvent<u64>>, count: usize) -> Vec<Completion<u64>> {
     let mut completions = Vec::new();
     let mut tags = 0;
     while tags < count {
-        if let WalEvent::Completed(completion) = received.recv_timeout(WAIT_TIMEOUT).expect("it is answered")
+        if let WalEvent::Completed(completion) = received.recv_timeout(WAIT_TIMEOUT).expect("the request completes")
         {
             tags += completion.tags.len();
             completions.push(completion);
@@ -43,19 +43,19 @@ fn answers(received: &Receiver<WalEvent<u64>>, count: usize) -> Vec<Completion<u
 }
 
 #[tokio::test]
-async fn requests_on_real_files_come_back() {
+async fn requests_on_real_files_are_recovered() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disk = OsDisk::open(&directory.path().join("wal")).expect("it can be created");
     let (writer, recovery) = WalWriter::open(disk.clone(), options()).expect("an empty directory opens");
     let mut index = LogIndex::of_recovery(&recovery, 0);
     let (events, received) = channel();
     let hooks = WalHooks::new(move |event| drop(events.send(event)));
-    let handle = WalHandle::start(writer, disk.clone(), hooks).expect("threads are to be had");
+    let handle = WalHandle::start(writer, disk.clone(), hooks).expect("the threads start");
     let mut model = Model::new();
     let mut submit = |tag: u64, write: GroupWrite| {
         apply(&mut model, &write);
         index.submitted(&write);
-        handle.submit(WalRequest { writes: vec![write], tag }).expect("it runs");
+        handle.submit(WalRequest { writes: vec![write], tag }).expect("the writer is running");
     };
     submit(0, genesis(1));
     for tag in 1..=200_u64 {
@@ -63,14 +63,14 @@ async fn requests_on_real_files_come_back() {
         submit(tag, append(1, first..=first + 4, 1));
     }
     let mut tags = Vec::new();
-    for completion in answers(&received, 201) {
+    for completion in await_completions(&received, 201) {
         tags.extend(completion.tags);
-        index.written(&completion.result.expect("the disk is sound"));
+        index.written(&completion.result.expect("the disk is healthy"));
     }
     assert_eq!(tags, (0..=200).collect::<Vec<_>>(), "answered once each, in order");
     let syncs = handle.metrics().syncs.load(std::sync::atomic::Ordering::Relaxed);
     assert!(syncs > 1 && handle.metrics().records.load(std::sync::atomic::Ordering::Relaxed) >= 1002);
-    handle.close().await.expect("the disk is sound");
+    handle.close().await.expect("the disk is healthy");
 
     let (_, recovery) = WalWriter::open(disk.clone(), options()).expect("it opens again");
     assert_eq!((recovery.damage.len(), recovery.torn), (0, None));
@@ -87,36 +87,36 @@ async fn requests_on_real_files_come_back() {
 }
 
 #[test]
-fn whoever_reads_a_segment_finds_it_gone_when_its_file_is_used_again() {
+fn reading_a_recycled_segment_reports_it_gone() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disk = || OsDisk::open(directory.path()).expect("it can be created");
     let long = WalOptions { segment_bytes: 64 << 10, ..options() };
     let (mut writer, _) = WalWriter::open(disk(), long).expect("an empty directory opens");
-    writer.write(&[genesis(1), append(1, 2..=9, 1)]).expect("the disk is sound");
-    writer.close().expect("the disk is sound");
+    writer.write(&[genesis(1), append(1, 2..=9, 1)]).expect("the disk is healthy");
+    writer.close().expect("the disk is healthy");
     let (mut writer, recovery) = WalWriter::open(disk(), long).expect("it opens again");
     let index = LogIndex::of_recovery(&recovery, 0);
     let Err(GatherError::OnDisk(plan)) = index.entries(GroupId(1), Index(2), Index(9), u64::MAX) else {
         panic!("nothing is in memory");
     };
-    // It has the file open from now on.
+    // The reader keeps the file open from now on.
     let reader = LogReader::new(disk(), recovery.log_id);
     assert_eq!(reader.read(&plan).map(|entries| entries.len()), Ok(8));
     for first in (10..9000).step_by(30) {
         let purge = Some(meta(first + 29, 1));
-        writer.write(&[GroupWrite { purge, ..append(1, first..=first + 29, 1) }]).expect("the disk is sound");
+        writer.write(&[GroupWrite { purge, ..append(1, first..=first + 29, 1) }]).expect("the disk is healthy");
     }
     assert_eq!(reader.read(&plan), Err(ReadError::Gone));
 }
 
 #[test]
-fn a_request_that_is_refused_takes_no_other_with_it() {
+fn an_invalid_request_fails_alone() {
     let (writer, _) = open(MemDisk::new());
     let (handle, received) = start(writer, MemDisk::new());
     for (tag, write) in [(0, genesis(1)), (1, append(1, 5..=6, 1)), (2, append(1, 2..=3, 1))] {
-        handle.submit(WalRequest { writes: vec![write], tag }).expect("it runs");
+        handle.submit(WalRequest { writes: vec![write], tag }).expect("the writer is running");
     }
-    let mut results: Vec<_> = answers(&received, 3)
+    let mut results: Vec<_> = await_completions(&received, 3)
         .into_iter()
         .flat_map(|completion| {
             let ok = completion.result.is_ok();
@@ -128,22 +128,22 @@ fn a_request_that_is_refused_takes_no_other_with_it() {
 }
 
 #[tokio::test]
-async fn after_a_failed_flush_every_request_is_told() {
+async fn after_a_failed_flush_every_request_fails() {
     let (mut writer, _) = open(MemDisk::new());
     writer.disk_mut().fail_sync_after(0);
     let (handle, received) = start(writer, MemDisk::new());
     for tag in 0..3 {
         handle
             .submit(WalRequest { writes: vec![genesis(u32::try_from(tag).unwrap())], tag })
-            .expect("it runs");
+            .expect("the writer is running");
     }
-    for completion in answers(&received, 3) {
+    for completion in await_completions(&received, 3) {
         assert_eq!(completion.result, Err(WriteError::Fault(WriteFault::SyncFailed)));
     }
     assert!(handle.close().await.is_err());
 }
 
-/// A full disk that gets room when it was tried a few times.
+/// A disk that is full for a number of writes.
 #[derive(Debug)]
 struct FullForAWhile {
     disk: MemDisk,
@@ -203,15 +203,15 @@ fn a_full_disk_is_reported_and_waited_for() {
     let mut hooks = WalHooks::new(move |event| drop(events.send(event)));
     hooks.full_poll_interval = Duration::from_millis(1);
     let spare = FullForAWhile { disk: MemDisk::new(), refusals: 0 };
-    let handle = WalHandle::start(writer, spare, hooks).expect("threads are to be had");
+    let handle = WalHandle::start(writer, spare, hooks).expect("the threads start");
     for tag in 0..2_u64 {
         handle
             .submit(WalRequest { writes: vec![genesis(u32::try_from(tag).unwrap())], tag })
-            .expect("it runs");
+            .expect("the writer is running");
     }
     let (mut transitions, mut answered) = (Vec::new(), 0);
     while answered < 2 {
-        match received.recv_timeout(WAIT_TIMEOUT).expect("it is answered") {
+        match received.recv_timeout(WAIT_TIMEOUT).expect("the request completes") {
             WalEvent::Full(full) => transitions.push(full),
             WalEvent::Completed(completion) => {
                 assert!(completion.result.is_ok());
@@ -231,18 +231,18 @@ async fn a_log_on_a_full_disk_can_be_closed() {
     let mut hooks = WalHooks::new(move |event| drop(events.send(event)));
     hooks.full_poll_interval = Duration::from_millis(1);
     let spare = FullForAWhile { disk: MemDisk::new(), refusals: 0 };
-    let handle = WalHandle::start(writer, spare, hooks).expect("threads are to be had");
+    let handle = WalHandle::start(writer, spare, hooks).expect("the threads start");
     for tag in 0..3_u64 {
         let writes = vec![genesis(u32::try_from(tag).unwrap())];
-        handle.submit(WalRequest { writes, tag }).expect("it runs");
+        handle.submit(WalRequest { writes, tag }).expect("the writer is running");
         // The later ones come while the first one waits.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Nobody is left to hear of room: the end comes now, whatever that makes of the last mark.
+    // Closing does not wait for space, even though the last mark cannot be written.
     let closed = tokio::time::timeout(WAIT_TIMEOUT, handle.close()).await.expect("it ends");
     assert_eq!(closed, Err(WriteError::Full));
     let refused = |completion: &Completion<u64>| completion.result == Err(WriteError::Full);
-    assert!(answers(&received, 3).iter().all(refused));
+    assert!(await_completions(&received, 3).iter().all(refused));
 }
 
 #[test]
@@ -255,5 +255,5 @@ fn a_directory_in_use_names_its_process() {
         other => panic!("{other:?}"),
     }
     drop(lock);
-    DataDirLock::acquire(directory.path()).expect("it was given back");
+    DataDirLock::acquire(directory.path()).expect("the lock was released");
 }

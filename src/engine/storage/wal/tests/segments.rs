@@ -1,4 +1,4 @@
-//! New segments, old ones, and the disk's refusals.
+//! Segment rotation, recycling and disk errors.
 
 use alloc::{string::String, vec::Vec};
 
@@ -34,21 +34,21 @@ fn churn(writer: &mut WalWriter<MemDisk>, model: &mut Model, group: u32, rounds:
     for _ in 0..rounds {
         let purge = Some(meta(next + 29, 1));
         let write = GroupWrite { purge, ..append(group, next..=next + 29, 1) };
-        writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it");
+        writer.write(core::slice::from_ref(&write)).expect("the write succeeds");
         apply(model, &write);
         next += 30;
     }
 }
 
-fn begun(groups: u32) -> (WalWriter<MemDisk>, Model) {
-    begun_with(options(), groups)
+fn with_groups(groups: u32) -> (WalWriter<MemDisk>, Model) {
+    with_options_and_groups(options(), groups)
 }
 
-fn begun_with(options: WalOptions, groups: u32) -> (WalWriter<MemDisk>, Model) {
+fn with_options_and_groups(options: WalOptions, groups: u32) -> (WalWriter<MemDisk>, Model) {
     let (mut writer, _) = WalWriter::open(MemDisk::new(), options).expect("an empty disk opens");
     let mut model = Model::new();
     for group in 1..=groups {
-        writer.write(&[genesis(group)]).expect("a sound disk takes it");
+        writer.write(&[genesis(group)]).expect("the write succeeds");
         apply(&mut model, &genesis(group));
     }
     (writer, model)
@@ -56,7 +56,7 @@ fn begun_with(options: WalOptions, groups: u32) -> (WalWriter<MemDisk>, Model) {
 
 #[test]
 fn purged_segments_are_removed() {
-    let (mut writer, mut model) = begun(2);
+    let (mut writer, mut model) = with_groups(2);
     churn(&mut writer, &mut model, 1, 40);
     assert!(writer.segments().1.0 > 10);
     assert!(segment_files(writer.disk()).len() <= 2, "{:?}", segment_files(writer.disk()));
@@ -66,9 +66,9 @@ fn purged_segments_are_removed() {
 
 #[test]
 fn few_entries_of_a_slow_group_are_rewritten() {
-    let (mut writer, mut model) = begun(2);
+    let (mut writer, mut model) = with_groups(2);
     let slow = append(2, 2..=6, 1);
-    let receipt = writer.write(core::slice::from_ref(&slow)).expect("a sound disk takes it");
+    let receipt = writer.write(core::slice::from_ref(&slow)).expect("the write succeeds");
     apply(&mut model, &slow);
     assert!(
         receipt
@@ -88,7 +88,7 @@ fn many_entries_pin_their_segments_and_are_named() {
     let (mut writer, _) = WalWriter::open(MemDisk::new(), rewrite_nothing).expect("an empty disk opens");
     let mut model = Model::new();
     for write in [genesis(1), genesis(2), append(2, 2..=6, 1)] {
-        writer.write(core::slice::from_ref(&write)).expect("a sound disk takes it");
+        writer.write(core::slice::from_ref(&write)).expect("the write succeeds");
         apply(&mut model, &write);
     }
     churn(&mut writer, &mut model, 1, 20);
@@ -96,7 +96,7 @@ fn many_entries_pin_their_segments_and_are_named() {
     assert_eq!((pinned.len(), pinned[0].group, pinned[0].segment), (1, GroupId(2), SegmentNumber(1)));
     assert_eq!(segment_files(writer.disk())[0], 1);
     let purge = GroupWrite { purge: Some(meta(6, 1)), ..GroupWrite::of(GroupId(2)) };
-    writer.write(std::slice::from_ref(&purge)).expect("a sound disk takes it");
+    writer.write(std::slice::from_ref(&purge)).expect("the write succeeds");
     apply(&mut model, &purge);
     assert_eq!(writer.segments_pinned(), []);
     churn(&mut writer, &mut model, 1, 4);
@@ -105,21 +105,21 @@ fn many_entries_pin_their_segments_and_are_named() {
 
 #[test]
 fn a_write_larger_than_a_segment_gets_a_larger_one() {
-    let (mut writer, mut model) = begun(1);
+    let (mut writer, mut model) = with_groups(1);
     let large = GroupWrite {
         entries: alloc::vec![super::entry(2, 1, &alloc::vec![7; 100_000])],
         ..GroupWrite::of(GroupId(1))
     };
-    writer.write(core::slice::from_ref(&large)).expect("a sound disk takes it");
+    writer.write(core::slice::from_ref(&large)).expect("the write succeeds");
     apply(&mut model, &large);
     let (again, recovery) = open(writer.disk().clone());
     check_equal(again.disk(), &recovery, &model);
 }
 
 #[test]
-fn old_segments_become_new_ones() {
+fn old_segments_are_recycled() {
     let long = WalOptions { segment_bytes: 64 << 10, ..options() };
-    let (mut writer, mut model) = begun_with(long, 1);
+    let (mut writer, mut model) = with_options_and_groups(long, 1);
     churn(&mut writer, &mut model, 1, 40);
     // No room for another file.
     writer.disk_mut().set_capacity(Some(0));
@@ -133,7 +133,7 @@ fn old_segments_become_new_ones() {
         assert_eq!(
             (&recovery.damage[..], recovery.torn),
             (&[][..], None),
-            "what was there before is nothing"
+            "stale bytes are ignored"
         );
         check_equal(again.disk(), &recovery, &model);
     }
@@ -142,7 +142,7 @@ fn old_segments_become_new_ones() {
 #[test]
 fn spares_are_used_and_left_over_ones_removed() {
     let long = WalOptions { segment_bytes: 64 << 10, ..options() };
-    let (mut writer, mut model) = begun_with(long, 1);
+    let (mut writer, mut model) = with_options_and_groups(long, 1);
     let order = writer.order_spare().expect("none is ready");
     let spare = prepare_spare(writer.disk_mut(), order).expect("there is room");
     writer.offer_spare(spare);
@@ -162,7 +162,7 @@ fn spares_are_used_and_left_over_ones_removed() {
 
 #[test]
 fn a_failed_flush_ends_all_writing_and_is_never_retried() {
-    let (mut writer, model) = begun(1);
+    let (mut writer, model) = with_groups(1);
     writer.disk_mut().fail_sync_after(0);
     let failed = Err(WriteError::Fault(WriteFault::SyncFailed));
     assert_eq!(writer.write(&[append(1, 2..=3, 1)]), failed);
@@ -176,7 +176,7 @@ fn a_failed_flush_ends_all_writing_and_is_never_retried() {
 
 #[test]
 fn a_full_disk_refuses_and_takes_the_same_write_later() {
-    let (mut writer, mut model) = begun(1);
+    let (mut writer, mut model) = with_groups(1);
     writer.disk_mut().set_capacity(Some(super::SEGMENT_BYTES));
     let mut next = 2;
     let refused = loop {
@@ -208,7 +208,7 @@ fn open_within(mut disk: MemDisk) -> (WalWriter<MemDisk>, super::super::Recovery
 
 #[test]
 fn a_disk_full_in_the_middle_of_a_segment_changes_nothing() {
-    let (mut writer, mut model) = begun(1);
+    let (mut writer, mut model) = with_groups(1);
     writer.disk_mut().refuse_writes(true);
     let write = append(1, 2..=3, 1);
     assert_eq!(writer.write(core::slice::from_ref(&write)), Err(WriteError::Full));
@@ -221,7 +221,7 @@ fn a_disk_full_in_the_middle_of_a_segment_changes_nothing() {
 
 #[test]
 fn writes_that_do_not_continue_the_log_change_nothing() {
-    let (mut writer, model) = begun(1);
+    let (mut writer, model) = with_groups(1);
     let operations = writer.disk().operations();
     let gap = append(1, 3..=4, 1);
     let behind = GroupWrite { purge: Some(meta(5, 1)), ..GroupWrite::of(GroupId(1)) };
@@ -237,7 +237,7 @@ fn writes_that_do_not_continue_the_log_change_nothing() {
 
 #[test]
 fn a_log_keeps_its_id_and_refuses_segments_of_another() {
-    let (writer, _) = begun(1);
+    let (writer, _) = with_groups(1);
     let other = LogId([9; 16]);
     let (again, recovery) =
         WalWriter::open(writer.disk().clone(), WalOptions { log_id: other, ..options() }).expect("it opens");
@@ -246,20 +246,20 @@ fn a_log_keeps_its_id_and_refuses_segments_of_another() {
     let (foreign, _) =
         WalWriter::open(MemDisk::new(), WalOptions { log_id: other, ..options() }).expect("it opens");
     let first = segment_name(SegmentNumber(1));
-    let (mut pinned, _) = begun(1);
-    pinned.write(&[append(1, 2..=2, 1)]).expect("a sound disk takes it");
+    let (mut pinned, _) = with_groups(1);
+    pinned.write(&[append(1, 2..=2, 1)]).expect("the write succeeds");
     let (next, _) = open(pinned.disk().clone());
     let mut disk = next.disk().clone();
-    disk.put(&first, foreign.disk().contents(&first).expect("it is there").to_vec());
+    disk.put(&first, foreign.disk().contents(&first).expect("it exists").to_vec());
     let opened = WalWriter::open(disk, options()).map(|_| ());
     assert_eq!(opened, Err(OpenError::Foreign { segment: SegmentNumber(1), found: other, expected: LOG }));
 }
 
 #[test]
 fn an_unknown_format_is_named() {
-    let (writer, _) = begun(1);
+    let (writer, _) = with_groups(1);
     let name = segment_name(SegmentNumber(1));
-    let mut bytes = writer.disk().contents(&name).expect("it is there").to_vec();
+    let mut bytes = writer.disk().contents(&name).expect("it exists").to_vec();
     for copy in [0, 4096] {
         bytes[copy + 8] = 2;
         let header = &mut bytes[copy..copy + 128];
@@ -284,14 +284,14 @@ fn impossible_segment_lengths_are_refused() {
 
 #[test]
 fn one_flush_carries_all_groups() {
-    let (mut writer, _) = begun(0);
+    let (mut writer, _) = with_groups(0);
     let before = writer.counters();
     let writes: Vec<_> = (1..=20).map(genesis).collect();
-    writer.write(&writes).expect("a sound disk takes it");
+    writer.write(&writes).expect("the write succeeds");
     let after = writer.counters();
     assert_eq!((after.syncs - before.syncs, after.records - before.records), (1, 40));
     writer.write(&[]).expect("nothing to do");
     assert_eq!(writer.counters(), after);
-    let mut disk = writer.close().expect("a sound disk takes it");
-    disk.sync_dir().expect("a sound disk takes it");
+    let mut disk = writer.close().expect("the write succeeds");
+    disk.sync_dir().expect("the write succeeds");
 }

@@ -12,7 +12,7 @@ pub(super) struct Scrubbing(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     request: Option<u64>,
-    /// `None` when it is done, and while the writer has it.
+    /// `None` when the scrub is finished, and while the writer is advancing it.
     scrub: Option<Scrub>,
     is_done: bool,
 }
@@ -30,14 +30,14 @@ impl Scrubbing {
         state.is_done
     }
 
-    /// The lock is not held while the disk works.
+    /// Advances the scrub, without holding the lock during disk I/O.
     pub(super) fn advance<D: Disk>(&self, writer: &mut WalWriter<D>) {
         let taken = {
             let mut state = self.lock();
             state.request.zip(state.scrub.take())
         };
         let Some((request, mut scrub)) = taken else { return };
-        // The write that follows meets the same error, and reports it.
+        // The next write hits the same error and reports it.
         let is_done = writer.scrub(&mut scrub) == Ok(true);
         let mut state = self.lock();
         if state.request == Some(request) {

@@ -1,4 +1,4 @@
-//! From writes to records, and from records to the state they leave behind.
+//! Encodes writes as records, and applies them to the in-memory state once they are durable.
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,7 @@ pub(super) struct Encoder<'a> {
     groups: &'a GroupMap<GroupState>,
     sequence: BatchSequence,
     segment: SegmentNumber,
-    /// The last record of each group in this batch, and whether the group is there after it.
+    /// Each group's last chain number in this batch, and whether the group exists after that record.
     chains: GroupMap<(Chain, bool)>,
     places: Vec<(GroupId, Position, Place)>,
 }
@@ -44,7 +44,7 @@ impl<'a> Encoder<'a> {
 
     pub(super) fn write(&mut self, write: &GroupWrite) {
         let group = write.group;
-        if write.remove && self.is_there(group) {
+        if write.remove && self.group_exists(group) {
             let link = self.link(group);
             self.builder.record(link, RecordKind::Remove, &[]);
             self.chains.insert(group, (link.chain, false));
@@ -74,11 +74,11 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    fn is_there(&self, group: GroupId) -> bool {
-        self.chains.get(&group).map_or_else(|| self.groups.contains_key(&group), |&(_, there)| there)
+    fn group_exists(&self, group: GroupId) -> bool {
+        self.chains.get(&group).map_or_else(|| self.groups.contains_key(&group), |&(_, exists)| exists)
     }
 
-    /// The next place in a group's chain.
+    /// Allocates the next number in a group's chain.
     fn link(&mut self, group: GroupId) -> Link {
         let before = match self.chains.get(&group) {
             Some(&before) => Some(before),
@@ -99,7 +99,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// Bytes that writes will take, with the mark behind them.
+/// The encoded size of a batch, including the trailing mark.
 pub(super) struct Size {
     pub(super) bytes: u64,
     pub(super) mirror_bytes: u64,
@@ -127,7 +127,7 @@ pub(super) fn place_of(segment: SegmentNumber, offset: u64, entry: &Entry) -> Pl
     }
 }
 
-/// Changes a group's state as its records say.
+/// Applies a durable write to its group's state.
 pub(super) fn apply(
     groups: &mut GroupMap<GroupState>,
     write: &GroupWrite,

@@ -1,4 +1,4 @@
-//! Scrubbing: removes purged entries from all files, for erasure. They stay in their segments otherwise, and in recycled ones.
+//! Scrubbing: removes purged entries from all files, for erasure. They would otherwise remain in old and recycled segments.
 
 use kotoba_consensus::raft::Index;
 
@@ -8,9 +8,9 @@ use crate::wal::{Disk, GroupId, SegmentNumber, WriteError};
 /// A scrub in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scrub {
-    /// The entries that must be gone, as the last one of each group.
+    /// The last index to erase in each group.
     through: alloc::vec::Vec<(GroupId, Index)>,
-    /// The first segment that was begun after they were purged.
+    /// The first segment created after those entries were purged.
     clean: Option<SegmentNumber>,
 }
 
@@ -21,7 +21,7 @@ impl Scrub {
 }
 
 impl<D: Disk> WalWriter<D> {
-    /// Goes on as far as the groups have purged their logs. Returns whether no file has the entries any more.
+    /// Advances the scrub once the groups have purged their logs. Returns whether the entries are gone from all files.
     pub(crate) fn scrub(&mut self, scrub: &mut Scrub) -> Result<bool, WriteError> {
         self.fault.map_or(Ok(()), |fault| Err(WriteError::Fault(fault)))?;
         let is_purged = |(group, index): &(GroupId, Index)| {
@@ -36,7 +36,7 @@ impl<D: Disk> WalWriter<D> {
             scrub.clean = Some(self.segment.number);
         }
         let Some(clean) = scrub.clean else { return Ok(false) };
-        // Only a new segment's header lets go of older ones.
+        // Old segments are released only by a new segment's header.
         if self.files.first() < Some(&clean) && self.oldest_needed(self.segment.number, &[].into()) >= clean {
             self.roll(0)?;
         }

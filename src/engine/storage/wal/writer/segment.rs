@@ -1,5 +1,5 @@
-//! Beginning segments: the header, a checkpoint of every group, and the few entries that would keep
-//! old segments from being removed.
+//! Segment rotation. A new segment starts with its header, a checkpoint of every group, and copies of the few entries that would
+//! otherwise pin old segments.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -19,33 +19,31 @@ use crate::wal::{
     state::GroupState,
 };
 
-/// A group's entries are rewritten when they are the reason to keep a segment this much older than
-/// the newest.
+/// A group's entries are rewritten when they pin a segment this much older than the newest.
 const REWRITE_AGE: u32 = 2;
 /// Lengths of segments are multiples of this.
 pub(super) const SEGMENT_UNIT: u64 = 4096;
 
 impl<D: Disk> WalWriter<D> {
-    /// Ends the current segment and begins another with room for this many bytes.
+    /// Rotates to a new segment with at least `room` free bytes.
     pub(super) fn roll(&mut self, room: u64) -> Result<(), WriteError> {
         let Mark { sequence, end } = self.segment.last_mark;
         let previous = SegmentEnd { segment: self.segment.number, offset: end, sequence };
         self.begin_segment(self.segment.number.next(), Some(previous), room).map_err(
-            |stopped| match stopped {
-                Begin::Full => WriteError::Full,
-                Begin::Failed(fault, _) => self.poison(fault),
+            |error| match error {
+                RotationError::Full => WriteError::Full,
+                RotationError::Failed(fault, _) => self.poison(fault),
             },
         )
     }
 
-    /// Begins a segment: the header and a checkpoint of every group are durable before the file gets
-    /// its name, so a segment that has a name is complete up to there.
+    /// Creates a segment. Its header and checkpoint are flushed before the file is renamed, so every named segment has them.
     pub(super) fn begin_segment(
         &mut self,
         number: SegmentNumber,
         previous: Option<SegmentEnd>,
         room: u64,
-    ) -> Result<(), Begin> {
+    ) -> Result<(), RotationError> {
         let rewrites = self.choose_rewrites(number);
         let size = self.checkpoint_size(&rewrites);
         let needed = DATA_START + size + room + SEGMENT_UNIT;
@@ -65,12 +63,12 @@ impl<D: Disk> WalWriter<D> {
         let (records, moved) = write_checkpoint(to, &mut self.buffers, &self.groups, &rewrites, number);
         let mark = Mark { sequence: self.next, end: DATA_START + self.buffers.batch.len() as u64 };
         let name = segment_name(number);
-        if !self.notes {
-            // Its name becomes durable together with the segment's. Where there is no room, the next segment tries again.
-            self.notes = self.disk.create_zeroed(FLUSHED_FILE, FLUSHED_FILE_BYTES).is_ok();
+        if !self.has_note_file {
+            // The segment's `sync_dir` also covers this file. If the disk is full, the next rotation retries.
+            self.has_note_file = self.disk.create_zeroed(FLUSHED_FILE, FLUSHED_FILE_BYTES).is_ok();
         }
-        self.put_segment(&spare.name, &name, &header, mark, &seal).inspect_err(|_| {
-            // Not part of the log: removed at the next start at the latest.
+        self.write_segment(&spare.name, &name, &header, mark, &seal).inspect_err(|_| {
+            // The file is not part of the log yet. If this fails, the next start removes it.
             let _ = self.disk.remove(&spare.name);
         })?;
 
@@ -82,7 +80,7 @@ impl<D: Disk> WalWriter<D> {
             state.chain = Chain(state.chain.0.wrapping_add(1 + entries));
         }
         for &(group, position, place) in &moved {
-            let state = self.groups.get_mut(&group).expect("a group that was rewritten is there");
+            let state = self.groups.get_mut(&group).expect("a rewritten group exists");
             state.index.locate(position, place);
         }
         if !mutant!(MovedEntriesNotReported) {
@@ -95,9 +93,9 @@ impl<D: Disk> WalWriter<D> {
         let mirror_low = length - self.buffers.mirrors.len() as u64;
         self.segment = Segment { number, name, seal, tail: mark.end, mirror_low, last_mark: mark, oldest };
         self.next = self.next.next();
-        self.note_flushed();
-        // Whatever becomes of later notes, the loss of this segment is noticed. A note that cannot be flushed is an
-        // older one after a power failure.
+        self.write_flush_note();
+        // Flush this note, so that the loss of this segment is detected even if later notes are lost. If the flush fails, a power
+        // failure only leaves an older note.
         if !mutant!(FlushMarkNotSynced) {
             let _ = self.disk.sync_data(FLUSHED_FILE);
         }
@@ -108,18 +106,18 @@ impl<D: Disk> WalWriter<D> {
         Ok(())
     }
 
-    /// Makes a new segment durable under its own name.
-    fn put_segment(
+    /// Writes and flushes a new segment, and renames it into place.
+    fn write_segment(
         &mut self,
         spare: &str,
         name: &str,
         header: &SegmentHeader,
         mark: Mark,
         seal: &Seal,
-    ) -> Result<(), Begin> {
+    ) -> Result<(), RotationError> {
         let failed = |error| match error {
-            DiskError::Full => Begin::Full,
-            error => Begin::Failed(WriteFault::WriteFailed, error),
+            DiskError::Full => RotationError::Full,
+            error => RotationError::Failed(WriteFault::WriteFailed, error),
         };
         for offset in HEADER_OFFSETS {
             self.disk.write_at(spare, offset, &header.encode()).map_err(failed)?;
@@ -131,7 +129,7 @@ impl<D: Disk> WalWriter<D> {
             self.disk.write_at(spare, low, &self.buffers.mirrors).map_err(failed)?;
         }
         self.counters.syncs += 1;
-        let unsynced = |error| Begin::Failed(WriteFault::SyncFailed, error);
+        let unsynced = |error| RotationError::Failed(WriteFault::SyncFailed, error);
         if !mutant!(SegmentRenamedBeforeFsync) {
             self.disk.sync_data(spare).map_err(unsynced)?;
         }
@@ -142,8 +140,7 @@ impl<D: Disk> WalWriter<D> {
         self.disk.sync_dir().map_err(unsynced)
     }
 
-    /// Groups to be written out in full in the next segment, because old segments are kept for few
-    /// entries of theirs.
+    /// Chooses the groups whose entries are copied into the next segment, because few entries pin an old one.
     fn choose_rewrites(&self, number: SegmentNumber) -> BTreeMap<GroupId, Vec<Entry>> {
         let mut rewrites = BTreeMap::new();
         let mut room = self.options.rewrite_bytes_max;
@@ -154,7 +151,7 @@ impl<D: Disk> WalWriter<D> {
             if young || records > room || state.damage.is_some() || !state.index.damaged().is_empty() {
                 continue;
             }
-            // Entries that cannot be read stay where they are; whoever needs them is told.
+            // Unreadable entries stay in place. The error is reported when they are next read.
             if let Some(entries) = self.read_all(pinned.group, state) {
                 room -= records;
                 rewrites.insert(pinned.group, entries);
@@ -187,17 +184,17 @@ impl<D: Disk> WalWriter<D> {
         let kept = self.groups.iter().filter(|(group, _)| !rewrites.contains_key(group));
         let kept = kept.filter(|_| !mutant!(RotationDropsLiveSegments));
         let oldest = kept.filter_map(|(_, state)| state.index.oldest_segment()).min().unwrap_or(number);
-        match self.witnesses {
-            // A damaged segment is needed, and so is what made up for the damage.
-            Some(witnesses) if oldest <= witnesses.damaged => oldest.min(witnesses.oldest),
+        match self.retained {
+            // While a damaged segment is needed, so are the older ones that compensate for it.
+            Some(retained) if oldest <= retained.damaged => oldest.min(retained.oldest),
             Some(_) | None => oldest,
         }
     }
 
-    /// Lets go of the files that the newest segment says are not needed.
+    /// Recycles or deletes the segments that are no longer needed.
     fn retire_old(&mut self) {
         while let Some(&file) = self.files.first() {
-            // What cannot be removed now is tried again with the next segment.
+            // A failure is retried at the next rotation.
             if file >= self.segment.oldest || self.retire(file).is_err() {
                 return;
             }
@@ -206,8 +203,8 @@ impl<D: Disk> WalWriter<D> {
     }
 }
 
-/// Why a segment was not begun.
-pub(super) enum Begin {
+/// Why a segment could not be created.
+pub(super) enum RotationError {
     Full,
     Failed(WriteFault, DiskError),
 }

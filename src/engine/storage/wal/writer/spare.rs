@@ -1,7 +1,6 @@
-//! Files for segments to come: old segments that nobody needs any more, and files of zeros where there are none.
+//! Segment preallocation and recycling. A *spare* is a zero-filled file or an obsolete segment, ready to become the next segment.
 //!
-//! What an old segment still holds passes for nothing in a new one: it stands where it stood, and every checksum
-//! covers the segment's number.
+//! Stale data in a recycled file does not validate, because the checksums cover the segment number.
 
 use alloc::{format, string::String};
 
@@ -9,36 +8,36 @@ use kotoba_consensus::raft::WriteFault;
 
 use super::{
     WalWriter,
-    segment::{Begin, SEGMENT_UNIT},
+    segment::{RotationError, SEGMENT_UNIT},
 };
 use crate::wal::{Disk, DiskError, SegmentNumber, recovery::segment_name};
 
-/// How the name of a file ends that is no segment yet.
+/// The file name suffix of a spare.
 pub(super) const SPARE_SUFFIX: &str = ".spare";
 
-/// Old segments kept for later. One flush of the graph store lets several go at once.
+/// The most spares to keep. One flush of the graph store can release several segments at once.
 const SPARES_MAX: usize = 8;
 
-/// An empty segment file to be prepared.
+/// A request to preallocate a segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpareOrder {
     pub(super) name: String,
     pub(super) length: u64,
 }
 
-/// A segment file that is ready.
+/// A preallocated segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpareReady(SpareOrder);
 
-/// Prepares the file of a segment to come. May run on another thread than the writer.
+/// Preallocates a segment file. It may run on another thread than the writer.
 ///
 /// # Errors
-/// Where the disk fails or is full; the file is then removed again.
+/// If the disk fails or is full; the file is then removed again.
 pub fn prepare_spare(disk: &mut impl Disk, order: SpareOrder) -> Result<SpareReady, DiskError> {
     match disk.create_zeroed(&order.name, order.length) {
         Ok(()) => Ok(SpareReady(order)),
         Err(error) => {
-            // The first error is the one to tell; the file is removed at the next start at the latest.
+            // Report the first error. If the removal fails, the next start removes the file.
             let _ = disk.remove(&order.name);
             Err(error)
         }
@@ -46,7 +45,7 @@ pub fn prepare_spare(disk: &mut impl Disk, order: SpareOrder) -> Result<SpareRea
 }
 
 impl<D: Disk> WalWriter<D> {
-    /// The file the next segment will need, if none is ready. Each call names another file.
+    /// Requests a file for the next segment, unless a spare is ready. Each call names a new file.
     #[must_use]
     pub fn order_spare(&mut self) -> Option<SpareOrder> {
         if !self.spares.is_empty() {
@@ -55,18 +54,17 @@ impl<D: Disk> WalWriter<D> {
         Some(self.new_order(self.options.segment_bytes))
     }
 
-    /// Takes a file that was prepared.
+    /// Adds a preallocated file to the spares.
     pub fn offer_spare(&mut self, spare: SpareReady) {
         if self.spares.len() < bound!(SPARES_MAX) {
             self.spares.push(spare);
         } else {
-            // Left over at worst until the next start.
+            // If this fails, the next start removes the file.
             let _ = self.disk.remove(&spare.0.name);
         }
     }
 
-    /// Lets go of a segment: keeps its file for another one, or removes it. Whoever reads it finds it gone before
-    /// anything is written over it.
+    /// Recycles or deletes a segment. The rename comes before any overwrite, so a reader can tell that the segment is gone.
     pub(super) fn retire(&mut self, segment: SegmentNumber) -> Result<(), DiskError> {
         let name = segment_name(segment);
         let order = self.new_order(self.options.segment_bytes);
@@ -94,16 +92,16 @@ impl<D: Disk> WalWriter<D> {
         SpareOrder { name, length: length.next_multiple_of(SEGMENT_UNIT) }
     }
 
-    /// A file that is at least this long.
-    pub(super) fn take_spare(&mut self, length: u64) -> Result<SpareOrder, Begin> {
+    /// Takes a spare of at least `length` bytes, or allocates one.
+    pub(super) fn take_spare(&mut self, length: u64) -> Result<SpareOrder, RotationError> {
         if let Some(fitting) = self.spares.iter().position(|spare| spare.0.length >= length) {
             return Ok(self.spares.remove(fitting).0);
         }
         let order = self.new_order(length);
         match prepare_spare(&mut self.disk, order) {
             Ok(SpareReady(spare)) => Ok(spare),
-            Err(DiskError::Full) => Err(Begin::Full),
-            Err(error) => Err(Begin::Failed(WriteFault::WriteFailed, error)),
+            Err(DiskError::Full) => Err(RotationError::Full),
+            Err(error) => Err(RotationError::Failed(WriteFault::WriteFailed, error)),
         }
     }
 }

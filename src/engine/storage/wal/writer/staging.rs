@@ -1,10 +1,10 @@
-//! Whether writes continue the logs they are for: decided before anything is written.
+//! Validates writes against their groups' logs before anything is written.
 
 use kotoba_consensus::raft::{GroupMap, Index};
 
-use crate::wal::{Entry, GroupWrite, WriteError, mending::mends, state::GroupState};
+use crate::wal::{Entry, GroupWrite, WriteError, repair::is_repair, state::GroupState};
 
-/// What the groups' logs will be after the writes admitted so far.
+/// The bounds that the groups' logs will have after the writes admitted so far.
 #[derive(Default)]
 pub(in crate::wal) struct Staging {
     groups: GroupMap<Staged>,
@@ -29,7 +29,7 @@ impl Staging {
             groups.get(&write.group).map_or(fresh, |state| Staged {
                 start: state.start.position.index,
                 last: state.index.last().index,
-                damaged: state.is_closed(),
+                damaged: state.refuses_writes(),
             })
         });
         if write.remove {
@@ -38,16 +38,16 @@ impl Staging {
         if staged.damaged {
             return Err(WriteError::Damaged(write.group));
         }
-        if mends(write, staged.last) {
-            let held = groups.get(&write.group).map(|state| &state.index);
-            let whole = |entry: &Entry| {
-                held.is_some_and(|held| {
-                    held.damaged().contains_key(&entry.index)
-                        && held.holds(entry.position())
-                        && held.fits(entry.index, &entry.payload)
+        if is_repair(write, staged.last) {
+            let index = groups.get(&write.group).map(|state| &state.index);
+            let is_exact_copy = |entry: &Entry| {
+                index.is_some_and(|index| {
+                    index.damaged().contains_key(&entry.index)
+                        && index.holds(entry.position())
+                        && index.fits(entry.index, &entry.payload)
                 })
             };
-            return match write.entries.iter().find(|entry| !whole(entry)) {
+            return match write.entries.iter().find(|entry| !is_exact_copy(entry)) {
                 Some(entry) => Err(WriteError::OutOfOrder {
                     group: write.group,
                     expected: staged.last.next(),

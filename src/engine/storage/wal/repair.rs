@@ -1,9 +1,8 @@
-//! Entries whose bytes are damaged, and which another replica has: how they come back into the log.
+//! Log repair: replaces corrupt entry payloads with copies from other replicas.
 //!
-//! A record of such an entry still says which one it was, and the checksum of its bytes. So whoever has the entry can
-//! give it back, and nothing else is taken. It is not written alone: all entries behind it are written again, in the
-//! same batch. So records stand in the order of their entries, as every reader of the format takes for granted, and a
-//! crash leaves the log as it was before or as it is after.
+//! The record header of such an entry still has its index, term and payload checksum, so only an exact copy is accepted. All
+//! later entries are rewritten with it, in the same batch. That keeps records in index order, which every reader of the format
+//! assumes, and makes the repair atomic under crashes.
 
 use alloc::{borrow::Cow, collections::BTreeSet, vec::Vec};
 
@@ -15,49 +14,49 @@ use super::{
     Disk, Entry, GroupId, GroupWrite, LogIndex, PlannedRead, WalWriter, WriteError, reader::read_entries,
 };
 
-/// Whether a write gives back entries that a log which ends at `last` holds already.
-pub(super) fn mends(write: &GroupWrite, last: Index) -> bool {
-    let alone = write.install.is_none() && write.truncate_from.is_none() && !write.remove;
-    alone && write.purge.is_none() && write.entries.first().is_some_and(|entry| entry.index <= last)
+/// Whether a write repairs entries of a log that ends at `last`, as opposed to changing the log.
+pub(super) fn is_repair(write: &GroupWrite, last: Index) -> bool {
+    let only_appends = write.install.is_none() && write.truncate_from.is_none() && !write.remove;
+    only_appends && write.purge.is_none() && write.entries.first().is_some_and(|entry| entry.index <= last)
 }
 
 impl<D: Disk> WalWriter<D> {
-    /// Has a group take writes although bytes of its entries are damaged, and says of which: they are to be fetched from
-    /// other replicas, and may be written like any others, the last ones first. Nothing where more is damaged than that, and
-    /// the group takes no write but its removal.
+    /// Lets a group accept writes despite corrupt payloads, and returns the indexes of those entries. The caller fetches them
+    /// from other replicas and writes them like any others, highest first. Returns `None` if more than payloads is lost: the
+    /// group then accepts only its removal.
     pub fn mend(&mut self, group: GroupId) -> Option<BTreeSet<Index>> {
         let state = self.groups.get_mut(&group).filter(|state| state.damage.is_none())?;
-        state.mending = true;
+        state.repairing = true;
         Some(state.index.damaged().keys().copied().insert_all())
     }
 
-    /// The writes, and with each entry that is given back all that stand behind it.
+    /// Extends each repair among `writes` with all later entries of its log.
     pub(super) fn with_successors<'a>(
         &self,
         writes: &'a [GroupWrite],
     ) -> Result<Cow<'a, [GroupWrite]>, WriteError> {
-        let is_mended = |write: &GroupWrite| {
+        let has_damage = |write: &GroupWrite| {
             self.groups.get(&write.group).is_some_and(|state| !state.index.damaged().is_empty())
         };
-        if !writes.iter().any(is_mended) {
+        if !writes.iter().any(has_damage) {
             return Ok(Cow::Borrowed(writes));
         }
-        let mut whole: Vec<GroupWrite> = Vec::with_capacity(writes.len());
+        let mut expanded: Vec<GroupWrite> = Vec::with_capacity(writes.len());
         for write in writes {
-            let write = match write.entries.last().filter(|_| is_mended(write)) {
-                Some(last) => self.completed(write, last.index, &whole)?,
+            let write = match write.entries.last().filter(|_| has_damage(write)) {
+                Some(last) => self.expand_repair(write, last.index, &expanded)?,
                 None => write.clone(),
             };
-            whole.push(write);
+            expanded.push(write);
         }
-        Ok(Cow::Owned(whole))
+        Ok(Cow::Owned(expanded))
     }
 
-    /// One write, which ends with the entry `given`, behind those of the same batch `before` it.
-    fn completed(
+    /// Extends one write, whose last entry is `repaired_last`, if it is a repair. `before` are the earlier writes of its batch.
+    fn expand_repair(
         &self,
         write: &GroupWrite,
-        given: Index,
+        repaired_last: Index,
         before: &[GroupWrite],
     ) -> Result<GroupWrite, WriteError> {
         let index = &self.groups[&write.group].index;
@@ -73,24 +72,24 @@ impl<D: Disk> WalWriter<D> {
             }
             added.extend(earlier.entries.iter().cloned());
         }
-        if !mends(write, added.last().map_or(kept, |entry| entry.index)) {
+        if !is_repair(write, added.last().map_or(kept, |entry| entry.index)) {
             return Ok(write.clone());
         }
-        let behind = index.range(given.next(), kept);
-        let reads: Option<Vec<_>> = behind.map(|(entry, place)| PlannedRead::of(entry, place)).collect();
+        let successors = index.range(repaired_last.next(), kept);
+        let reads: Option<Vec<_>> = successors.map(|(entry, place)| PlannedRead::of(entry, place)).collect();
         let damaged = WriteError::Damaged(write.group);
         let kept = reads.and_then(|reads| read_entries(&self.disk, self.log, write.group, &reads).ok());
         let mut entries = write.entries.clone();
-        let behind = kept.ok_or(damaged)?.into_iter().chain(
-            added.into_iter().filter(|entry| entry.index > given && !mutant!(RepairDropsBatchedAppends)),
+        let successors = kept.ok_or(damaged)?.into_iter().chain(
+            added.into_iter().filter(|entry| entry.index > repaired_last && !mutant!(RepairDropsBatchedAppends)),
         );
-        entries.extend(behind.filter(|_| !mutant!(RepairDropsLaterEntries)));
+        entries.extend(successors.filter(|_| !mutant!(RepairDropsLaterEntries)));
         Ok(GroupWrite { truncate_from: entries.first().map(|entry| entry.index), entries, ..write.clone() })
     }
 }
 
 impl LogIndex {
-    /// Whether received entries may be written: those that take the place of damaged ones must have their checksums.
+    /// Whether received entries may be written: those that replace damaged ones must match their checksums.
     pub fn fits<'a>(
         &self,
         group: GroupId,
@@ -101,7 +100,7 @@ impl LogIndex {
             return true;
         };
         (range.first.0..).map(Index).zip(payloads).all(|(at, payload)| {
-            // Another term's entry is another one.
+            // An entry of another term is a conflicting entry, not a repair.
             index.term_at(at) != range.runs.term_at(at) || index.fits(at, payload)
         })
     }

@@ -1,4 +1,4 @@
-//! Entries whose bytes are damaged come back into the log, and only those.
+//! Log repair accepts exact copies of damaged entries, and nothing else.
 
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 
@@ -14,55 +14,55 @@ use super::{
 const GROUP: GroupId = GroupId(1);
 
 /// Entries 2 to 9 of group 1, of which some are damaged, and what the log should hold.
-fn spoilt(indexes: &[u64]) -> (MemDisk, Model) {
+fn corrupted(indexes: &[u64]) -> (MemDisk, Model) {
     let (mut writer, _) = open(MemDisk::new());
     let mut model = Model::new();
     for writes in [vec![genesis(1), genesis(2)], vec![append(1, 2..=9, 1)], vec![vote(2, 3, 1)]] {
-        writer.write(&writes).expect("a sound disk takes it");
+        writer.write(&writes).expect("the write succeeds");
         writes.iter().for_each(|write| apply(&mut model, write));
     }
-    let mut disk = writer.close().expect("a sound disk takes it");
+    let mut disk = writer.close().expect("the write succeeds");
     for &index in indexes {
         let text = alloc::format!("group 1 entry {index} term 1");
         let name = super::super::recovery::segment_name(super::super::SegmentNumber(1));
-        let bytes = disk.contents(&name).expect("it is there");
+        let bytes = disk.contents(&name).expect("it exists");
         let at = bytes.windows(text.len()).position(|window| window == text.as_bytes());
         disk.flip_bit(&name, at.expect("it was written"), 1);
     }
     (disk, model)
 }
 
-fn given(indexes: core::ops::RangeInclusive<u64>) -> GroupWrite {
+fn repair_of(indexes: core::ops::RangeInclusive<u64>) -> GroupWrite {
     append(1, indexes, 1)
 }
 
-/// Everything behind the damage, with what was written since, in the order of the entries.
-fn check_whole(writer: &WalWriter<MemDisk>, model: &Model) {
+/// Checks that the log is undamaged, equals the model, and has its records in index order.
+fn check_repaired(writer: &WalWriter<MemDisk>, model: &Model) {
     let (again, recovery) = open(writer.disk().clone());
     assert_eq!(recovery.groups[&GROUP].damage, None);
     assert_eq!(read_group(again.disk(), &recovery, GROUP), model[&GROUP]);
-    let (_, _, index) = writer.durable(GROUP).expect("it is there");
+    let (_, _, index) = writer.durable(GROUP).expect("it exists");
     let places: Vec<_> = index.range(Index(2), index.last().index).map(|(_, place)| place).collect();
     let order = places.iter().map(|place| (place.segment, place.offset));
     assert!(order.is_sorted(), "a reader lets segments go by the first entry's: {places:?}");
 }
 
 #[test]
-fn entries_that_are_given_back_are_in_the_log_again() {
-    let (disk, mut model) = spoilt(&[4, 5, 7]);
+fn refetched_entries_repair_the_log() {
+    let (disk, mut model) = corrupted(&[4, 5, 7]);
     let (mut writer, recovery) = open(disk);
     let mut log = LogIndex::of_recovery(&recovery, 0);
     assert_eq!(writer.write(&[append(1, 10..=10, 1)]), Err(WriteError::Damaged(GROUP)), "not asked for");
     assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([4, 5, 7].map(Index))));
-    assert_eq!(writer.write(&[given(5..=5)]), Err(WriteError::Damaged(GROUP)), "7 stands behind it");
-    // Entries that were added before, in the same batch, stay behind it too.
-    let mut writes = vec![append(1, 10..=11, 1), given(7..=7), append(1, 12..=12, 2)];
-    for writes in [core::mem::take(&mut writes), vec![given(4..=5)]] {
+    assert_eq!(writer.write(&[repair_of(5..=5)]), Err(WriteError::Damaged(GROUP)), "7 stands behind it");
+    // Entries appended earlier in the same batch are rewritten after the repaired one too.
+    let mut writes = vec![append(1, 10..=11, 1), repair_of(7..=7), append(1, 12..=12, 2)];
+    for writes in [core::mem::take(&mut writes), vec![repair_of(4..=5)]] {
         writes.iter().for_each(|write| log.submitted(write));
-        log.written(&writer.write(&writes).expect("a sound disk takes it"));
+        log.written(&writer.write(&writes).expect("the write succeeds"));
     }
     [append(1, 10..=11, 1), append(1, 12..=12, 2)].iter().for_each(|write| apply(&mut model, write));
-    check_whole(&writer, &model);
+    check_repaired(&writer, &model);
     let Err(GatherError::OnDisk(plan)) = log.entries(GROUP, Index(2), Index(11), u64::MAX) else {
         panic!("all is on disk, and nothing damaged")
     };
@@ -72,28 +72,28 @@ fn entries_that_are_given_back_are_in_the_log_again() {
 
 #[test]
 fn a_new_replica_in_the_same_batch_gets_no_entry_of_the_damaged_one() {
-    // The batch was refused where the new log ends before the damage, and took the old entries where it ends after it.
+    // The new log ends before the damaged index in one case, and after it in the other.
     for last in [3, 6] {
-        let (disk, mut model) = spoilt(&[4]);
+        let (disk, mut model) = corrupted(&[4]);
         let (mut writer, _) = open(disk);
         writer.mend(GROUP).expect("nothing else is damaged");
         let writes = [GroupWrite { remove: true, ..genesis(1) }, append(1, 2..=last, 2)];
         writer.write(&writes).expect("the new replica has no damage");
         writes.iter().for_each(|write| apply(&mut model, write));
-        check_whole(&writer, &model);
+        check_repaired(&writer, &model);
     }
 }
 
 #[test]
-fn a_crash_leaves_the_log_as_it_was_or_mended() {
-    let (disk, model) = spoilt(&[4]);
+fn a_crash_leaves_the_log_unchanged_or_repaired() {
+    let (disk, model) = corrupted(&[4]);
     let mut outcomes = BTreeSet::new();
     for operations in 0..6 {
         for kept in 0..2 {
             let (mut writer, _) = open(disk.clone());
             writer.mend(GROUP).expect("nothing else is damaged");
             writer.disk_mut().cut_power_at(operations);
-            let _unreported = writer.write(&[given(4..=4)]);
+            let _unreported = writer.write(&[repair_of(4..=4)]);
             let crashed = writer.disk().clone().crash(|versions| kept.min(versions - 1));
             let (mut writer, recovery) = open(crashed);
             let group = &recovery.groups[&GROUP];
@@ -101,7 +101,7 @@ fn a_crash_leaves_the_log_as_it_was_or_mended() {
             outcomes.insert(group.damage.is_some());
             match group.damage {
                 Some(_) => assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([Index(4)]))),
-                None => check_whole(&writer, &model),
+                None => check_repaired(&writer, &model),
             }
         }
     }
@@ -110,30 +110,30 @@ fn a_crash_leaves_the_log_as_it_was_or_mended() {
 
 #[test]
 fn other_bytes_and_other_entries_are_refused() {
-    let (disk, _) = spoilt(&[4]);
+    let (disk, _) = corrupted(&[4]);
     let (mut writer, recovery) = open(disk);
     let log = LogIndex::of_recovery(&recovery, 0);
     writer.mend(GROUP).expect("nothing else is damaged");
-    let mut wrong = given(4..=4);
+    let mut wrong = repair_of(4..=4);
     wrong.entries[0].payload = b"group 1 entry 4 term 9".as_slice().into();
     let range = |term| {
         let runs = TermRuns::one(Position::new(Index(4), Term(term)));
         EntryRange { first: Index(4), bytes: 0, runs }
     };
     assert!(!log.fits(GROUP, &range(1), [&wrong.entries[0].payload]));
-    assert!(log.fits(GROUP, &range(1), [&given(4..=4).entries[0].payload]));
+    assert!(log.fits(GROUP, &range(1), [&repair_of(4..=4).entries[0].payload]));
     assert!(log.fits(GROUP, &range(2), [&wrong.entries[0].payload]), "a later leader's own entry");
-    for write in [wrong, append(1, 4..=4, 2), given(6..=6)] {
+    for write in [wrong, append(1, 4..=4, 2), repair_of(6..=6)] {
         assert!(matches!(writer.write(&[write]), Err(WriteError::OutOfOrder { .. })));
     }
-    writer.write(&[given(4..=4)]).expect("nothing was changed by those");
+    writer.write(&[repair_of(4..=4)]).expect("nothing was changed by those");
 }
 
 #[test]
-fn a_log_that_lost_more_takes_nothing_back() {
-    let (mut disk, _) = spoilt(&[4]);
+fn a_log_that_lost_records_cannot_be_repaired() {
+    let (mut disk, _) = corrupted(&[4]);
     let name = super::super::recovery::segment_name(super::super::SegmentNumber(1));
-    let bytes = disk.contents(&name).expect("it is there");
+    let bytes = disk.contents(&name).expect("it exists");
     let text = b"group 1 entry 6 term 1";
     let at = bytes.windows(text.len()).position(|window| window == text).expect("it was written");
     disk.flip_bit(&name, at - 8, 1);
@@ -144,24 +144,24 @@ fn a_log_that_lost_more_takes_nothing_back() {
 }
 
 #[test]
-fn a_log_in_which_an_earlier_version_noted_the_damage_can_be_mended() {
-    let (disk, model) = spoilt(&[4, 5]);
+fn damage_checkpointed_by_an_earlier_version_can_be_repaired() {
+    let (disk, model) = corrupted(&[4, 5]);
     let (mut writer, recovery) = open(disk);
     let damage = recovery.groups[&GROUP].damage;
     assert!(damage.is_some());
-    // That version said so in the checkpoint of every segment.
-    writer.groups.get_mut(&GROUP).expect("it is there").damage = damage;
+    // That version stored the damage in every segment's checkpoint.
+    writer.groups.get_mut(&GROUP).expect("it exists").damage = damage;
     let (_, began) = writer.segments();
     let mut index = 2;
     while writer.segments().1 == began {
         let mut large = append(2, index..=index, 1);
         large.entries[0].payload = vec![7; 4096].into();
-        writer.write(&[large]).expect("a sound disk takes it");
+        writer.write(&[large]).expect("the write succeeds");
         index += 1;
     }
     let (mut writer, recovery) = open(writer.disk().clone());
     assert_eq!(recovery.groups[&GROUP].damage, damage);
     assert_eq!(writer.mend(GROUP), Some(BTreeSet::from([4, 5].map(Index))));
-    writer.write(&[given(4..=5)]).expect("a sound disk takes it");
-    check_whole(&writer, &model);
+    writer.write(&[repair_of(4..=5)]).expect("the write succeeds");
+    check_repaired(&writer, &model);
 }
