@@ -34,11 +34,10 @@ impl CommitPoint {
         // A log that may have lost a truncation record can mix the entries of several histories.
         let is_ordered = log.damage.is_none_or(|damage| matches!(damage.kind, DamageKind::Entries { .. }));
         // A log that ends earlier in the same term is a prefix of the same leader's log.
-        let index = if mutant!(StoredCommitExtendedToTail) {
-            log.last().index
-        } else {
-            self.position.index.min(log.last().index)
-        };
+        let mut index = self.position.index.min(log.last().index);
+        if mutant!(StoredCommitExtendedToTail) {
+            index = log.last().index;
+        }
         let position = Position::new(index, self.position.term);
         let is_held = log.index.term_at(position.index) == Some(position.term);
         (replica == self.replica && is_ordered && is_held).then_some(position)

@@ -80,10 +80,13 @@ impl<D: Disk> WalWriter<D> {
         let damaged = WriteError::Damaged(write.group);
         let kept = reads.and_then(|reads| read_entries(&self.disk, self.log, write.group, &reads).ok());
         let mut entries = write.entries.clone();
-        let successors = kept.ok_or(damaged)?.into_iter().chain(
-            added.into_iter().filter(|entry| entry.index > repaired_last && !mutant!(RepairDropsBatchedAppends)),
-        );
-        entries.extend(successors.filter(|_| !mutant!(RepairDropsLaterEntries)));
+        entries.extend(kept.ok_or(damaged)?);
+        if !mutant!(RepairDropsBatchedAppends) {
+            entries.extend(added.into_iter().filter(|entry| entry.index > repaired_last));
+        }
+        if mutant!(RepairDropsLaterEntries) {
+            entries.truncate(write.entries.len());
+        }
         Ok(GroupWrite { truncate_from: entries.first().map(|entry| entry.index), entries, ..write.clone() })
     }
 }

@@ -150,10 +150,12 @@ impl Replay {
     /// Applies a segment's hard-state mirrors after its batches. A mirror that is newer than the group's hard state may not have
     /// been acknowledged, but keeping it is always safe and losing it is not.
     pub(super) fn mirrors<'a>(&mut self, mirrors: impl Iterator<Item = &'a Mirror>) {
-        for mirror in mirrors.filter(|_| !mutant!(HardStateMirrorIgnored)) {
+        for mirror in mirrors {
             let Some(group) = self.groups.get_mut(&mirror.group) else { continue };
             let rank = |hard: &HardState| (hard.term, hard.vote.is_some(), hard.promise);
-            if mirror.chain > group.hard_chain && rank(&mirror.hard_state) > rank(&group.state.hard_state) {
+            let is_newer =
+                mirror.chain > group.hard_chain && rank(&mirror.hard_state) > rank(&group.state.hard_state);
+            if is_newer && !mutant!(HardStateMirrorIgnored) {
                 group.set_hard_state(mirror.hard_state, mirror.chain);
             }
         }
@@ -220,7 +222,9 @@ impl GroupReplay {
         self.changed_after_loss |= self.lost.is_some();
         self.state.truncate(from);
         self.unreadable.retain(|&index, _| index < from);
-        self.configurations.retain(|entry| entry.index < from || mutant!(ReplayRevivesTruncatedConfig));
+        if !mutant!(ReplayRevivesTruncatedConfig) {
+            self.configurations.retain(|entry| entry.index < from);
+        }
     }
 
     fn begin_at(&mut self, position: Position, configuration: Option<Configuration>, at: Location) {

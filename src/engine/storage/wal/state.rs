@@ -42,12 +42,10 @@ impl GroupState {
     pub(super) fn begin_at(&mut self, meta: SnapshotMeta) {
         if meta.position.index >= self.start.position.index {
             self.index.purge(meta.position);
-            let configuration = if mutant!(CompactionKeepsOldConfig) {
-                self.start.configuration.clone()
-            } else {
-                meta.configuration
-            };
-            self.start = SnapshotMeta { configuration, ..meta };
+            let previous = core::mem::replace(&mut self.start, meta);
+            if mutant!(CompactionKeepsOldConfig) {
+                self.start.configuration = previous.configuration;
+            }
         }
     }
 

@@ -138,12 +138,15 @@ impl<D: Disk> WalWriter<D> {
             }
         }
         let found = recover(&disk, expected)?;
+        let last_boot = found.as_ref().map_or(0, |found| found.boot.0);
+        let mut boot = BootEpoch(last_boot + 1);
+        if mutant!(BootEpochNotIncremented) {
+            boot = BootEpoch(last_boot);
+        }
         let mut recovery = Recovery {
             log_id: found.as_ref().map_or(options.log_id, |found| found.log),
             created: found.is_none(),
-            boot: BootEpoch(
-                found.as_ref().map_or(0, |found| found.boot.0) + u64::from(!mutant!(BootEpochNotIncremented)),
-            ),
+            boot,
             next_sequence: BatchSequence(1),
             groups: BTreeMap::new(),
             damage: Vec::new(),
@@ -251,8 +254,11 @@ impl<D: Disk> WalWriter<D> {
         }
         let writes = &*self.with_successors(writes)?;
         let size = size_of(writes);
-        let reserved = if mutant!(SegmentFitIgnoresMirrors) { 0 } else { size.mirror_bytes };
-        if self.segment.tail + size.bytes > self.segment.mirror_low.saturating_sub(reserved) {
+        let mut limit = self.segment.mirror_low.saturating_sub(size.mirror_bytes);
+        if mutant!(SegmentFitIgnoresMirrors) {
+            limit = self.segment.mirror_low;
+        }
+        if self.segment.tail + size.bytes > limit {
             self.roll(size.bytes + size.mirror_bytes)?;
         }
         let to = Destination {

@@ -3,7 +3,7 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use kotoba_consensus::raft::{GroupMap, HardState, Position, WriteFault};
+use kotoba_consensus::raft::{GroupMap, Position, WriteFault};
 
 use super::{Segment, WalWriter, encoder::place_of};
 use crate::wal::{
@@ -73,11 +73,12 @@ impl<D: Disk> WalWriter<D> {
         })?;
 
         for (id, state) in self.groups.iter_mut() {
-            let entries = rewrites
-                .get(id)
-                .filter(|_| !mutant!(RewriteKeepsSequenceNumber))
-                .map_or(0, |entries| entries.len() as u64);
-            state.chain = Chain(state.chain.0.wrapping_add(1 + entries));
+            // The checkpoint and each rewritten entry took a number in the group's chain.
+            let mut rewritten = rewrites.get(id).map_or(0, |entries| entries.len() as u64);
+            if mutant!(RewriteKeepsSequenceNumber) {
+                rewritten = 0;
+            }
+            state.chain = Chain(state.chain.0.wrapping_add(1 + rewritten));
         }
         for &(group, position, place) in &moved {
             let state = self.groups.get_mut(&group).expect("a rewritten group exists");
@@ -182,8 +183,10 @@ impl<D: Disk> WalWriter<D> {
         rewrites: &BTreeMap<GroupId, Vec<Entry>>,
     ) -> SegmentNumber {
         let kept = self.groups.iter().filter(|(group, _)| !rewrites.contains_key(group));
-        let kept = kept.filter(|_| !mutant!(RotationDropsLiveSegments));
-        let oldest = kept.filter_map(|(_, state)| state.index.oldest_segment()).min().unwrap_or(number);
+        let mut oldest = kept.filter_map(|(_, state)| state.index.oldest_segment()).min().unwrap_or(number);
+        if mutant!(RotationDropsLiveSegments) {
+            oldest = number;
+        }
         match self.retained {
             // While a damaged segment is needed, so are the older ones that compensate for it.
             Some(retained) if oldest <= retained.damaged => oldest.min(retained.oldest),
@@ -210,15 +213,16 @@ pub(super) enum RotationError {
 }
 
 fn checkpoint_of(state: &GroupState, entries_follow: bool) -> Checkpoint {
-    Checkpoint {
-        hard_state: HardState {
-            vote: state.hard_state.vote.filter(|_| !mutant!(SegmentRotationForgetsVote)),
-            ..state.hard_state
-        },
+    let mut checkpoint = Checkpoint {
+        hard_state: state.hard_state,
         start: state.start.clone(),
         entries_follow,
         damage: state.damage.map(Damage::to_words),
+    };
+    if mutant!(SegmentRotationForgetsVote) {
+        checkpoint.hard_state.vote = None;
     }
+    checkpoint
 }
 
 fn write_checkpoint(
@@ -230,9 +234,10 @@ fn write_checkpoint(
 ) -> (u32, Vec<(GroupId, Position, Place)>) {
     let mut builder = BatchBuilder::new(to, buffers);
     let mut moved = Vec::new();
-    for (&group, state) in
-        groups.iter().filter(|(_, state)| !mutant!(RotationOmitsEmptyGroups) || !state.index.is_empty())
-    {
+    for (&group, state) in groups.iter() {
+        if mutant!(RotationOmitsEmptyGroups) && state.index.is_empty() {
+            continue;
+        }
         let entries = rewrites.get(&group);
         let mut link = Link { group, chain: state.chain.next(), first: false };
         let payload = checkpoint_of(state, entries.is_some()).encode();
