@@ -1,7 +1,7 @@
 //! Committing entries costs the core no allocation once its buffers have grown.
 //!
-//! Three replicas in one thread, delivered to directly; each keeps its payloads in a ring. The test has a process
-//! of its own, because it counts what the whole process allocates.
+//! Three replicas run in one thread with direct delivery, and each keeps its payloads in a ring buffer. The test has its own process,
+//! because it counts the allocations of the whole process.
 
 use std::{alloc::System, collections::VecDeque, time::Duration};
 
@@ -15,16 +15,16 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Entries kept by each replica; more than are ever under way.
+/// Entries kept by each replica, more than are ever in flight.
 const RING: usize = 1 << 14;
 const PAYLOAD_BYTES: usize = 16;
-/// Times that entries are proposed together, to warm up and again to count.
+/// Rounds of proposals, once to warm up and again to count.
 const ROUNDS: u64 = 100;
 
 struct Member {
     replica: Replica,
     log: Vec<[u8; PAYLOAD_BYTES]>,
-    /// What the state machine makes of the payloads.
+    /// The state machine: the sum of the payloads.
     sum: u64,
     applied: Index,
 }
@@ -112,7 +112,7 @@ impl Group {
         }
     }
 
-    /// Everything that is under way arrives, and everybody is told the time.
+    /// Delivers all messages in flight, and ticks every replica.
     fn settle(&mut self) {
         loop {
             if let Some((at, input)) = self.written.pop_front() {
@@ -145,7 +145,7 @@ impl Group {
         self.settle();
     }
 
-    /// Forgets what is applied: the one thing that allocates, once for thousands of entries.
+    /// Compacts the applied entries. This is the only allocation, once for thousands of entries.
     fn compact(&mut self) {
         for at in 0..self.members.len() {
             let index = self.members[at].applied;

@@ -1,6 +1,6 @@
-//! Replicas in a world where messages are lost, repeated and reordered, disks are slow and forget,
-//! processes crash, pause and are replaced, and the observer checks the paper's properties after
-//! every step. A failure names its seed; `KOTOBA_CHAOS_SEEDS=17..18` repeats one.
+//! Randomized fault injection: messages are lost, duplicated and reordered, disks are slow and lose writes, and processes crash, pause and
+//! are replaced. The Raft paper's properties are checked after every step. A failure names its seed; `KOTOBA_CHAOS_SEEDS=17..18` repeats
+//! one.
 #![allow(clippy::print_stdout, reason = "tells what was exercised, and which seed failed")]
 
 #[path = "raft/checks.rs"]

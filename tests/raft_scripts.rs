@@ -1,8 +1,7 @@
-//! Golden scripts: scenarios of the protocol as text, each command followed by what it brings about.
+//! Golden scripts: protocol scenarios as text, with each command followed by its output.
 //!
-//! A file in `tests/golden/raft` is a list of blocks: command lines, `----`, what they print, a
-//! blank line. `UPDATE_GOLDEN=1` writes down what is printed now; read the difference before
-//! believing it. The commands are listed in `tests/raft/script.rs`.
+//! A file in `tests/golden/raft` is a list of blocks: command lines, `----`, their output, a blank line. `UPDATE_GOLDEN=1` rewrites the
+//! output; review the diff. The commands are listed in `tests/raft/script.rs`.
 
 #[path = "raft/script.rs"]
 mod script;
@@ -14,7 +13,7 @@ use std::{fs, path::Path};
 
 use script::Script;
 
-/// Runs a script and writes it down with what it printed.
+/// Runs a script, and returns it with its actual output.
 fn replay(text: &str) -> String {
     let mut script = Script::default();
     let mut blocks = Vec::new();
@@ -35,7 +34,7 @@ fn replay(text: &str) -> String {
 }
 
 #[test]
-fn scripts_print_what_they_printed() {
+fn scripts_match_their_golden_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/raft");
     let mut paths: Vec<_> = fs::read_dir(&folder)
         .expect("the folder of scripts")

@@ -1,4 +1,4 @@
-//! Several groups on several nodes: their heartbeats travel together, and keep every leader in office.
+//! Multi-Raft: the heartbeats of several groups are coalesced, and keep every leader in office.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,13 +31,13 @@ struct Network {
     won: BTreeMap<GroupId, u64>,
     /// Batches that held heartbeats of several groups.
     shared_batches: u64,
-    /// Nodes that say and hear nothing.
+    /// Nodes that neither send nor receive.
     dead: BTreeSet<usize>,
-    /// Whether nodes look how late they are.
+    /// Whether nodes compensate for their own pauses.
     excuses: bool,
     /// Heartbeats between replicas.
     beats: u64,
-    /// Heartbeat between nodes.
+    /// Heartbeats between nodes.
     pulses: u64,
 }
 
@@ -99,7 +99,7 @@ impl Network {
             };
             self.now = self.now.max(at);
             if self.now >= until {
-                // Not lost: it comes first in the next run.
+                // Requeues the input, so that it comes first in the next run.
                 self.sequence += 1;
                 self.queue.insert((at, 0), (node, input));
                 return;
@@ -186,7 +186,7 @@ fn leaders_of_many_groups_stay_while_nothing_happens() {
     }
 }
 
-/// A leader without work is silent for as long as that.
+/// The hibernation period of an idle leader.
 const REST: Duration = Duration::from_secs(20);
 
 fn at_rest() -> Network {
@@ -200,27 +200,27 @@ fn at_rest() -> Network {
 }
 
 #[test]
-fn groups_at_rest_say_next_to_nothing_and_keep_their_leaders() {
+fn hibernating_groups_send_few_heartbeats_and_keep_their_leaders() {
     let mut network = at_rest();
     let (first, beats, pulses) = (network.won.clone(), network.beats, network.pulses);
     network.run(60 * SECOND);
     assert_eq!(network.won, first, "nobody was elected since");
-    // Two followers a group, a heartbeat and its answer each, at least every ten seconds.
+    // Each group has two followers, with a heartbeat and its reply at least every ten seconds.
     let most = u64::from(GROUPS) * 2 * 2 * 7;
     assert!((1..=most).contains(&(network.beats - beats)), "{} beats in a minute", network.beats - beats);
-    // Two nodes tell each other ten times a second that they live, where one of them leads a group.
+    // Two nodes exchange heartbeats ten times a second if one of them leads a group.
     let leaders: BTreeSet<_> = (0..GROUPS).filter_map(|group| leads(&network, GroupId(group))).collect();
     let pairs = (0..3).flat_map(|one| (0..one).map(move |other| (one, other)));
     let relying =
         pairs.filter(|(one, other)| leaders.contains(one) || leaders.contains(other)).count() as u64;
     let told = network.pulses - pulses;
-    // Each answer to a heartbeat is a heartbeat, too.
+    // Each reply to a heartbeat is a node heartbeat too.
     let most = relying * 1_200 + network.beats - beats;
     assert!((relying * 1_180..=most).contains(&told), "{told} between {relying} pairs");
 }
 
 #[test]
-fn nodes_that_follow_the_same_leader_say_nothing_to_each_other() {
+fn nodes_that_follow_the_same_leader_exchange_no_heartbeats() {
     let mut network = at_rest();
     // Only one group is left, so only one leader.
     for node in &mut network.nodes {
@@ -236,7 +236,7 @@ fn nodes_that_follow_the_same_leader_say_nothing_to_each_other() {
 }
 
 #[test]
-fn a_node_that_is_silent_is_missed_by_groups_at_rest() {
+fn hibernating_groups_detect_a_dead_node() {
     let mut network = at_rest();
     let leads = |network: &Network, at: usize| {
         let led = |(_, replica): &(GroupId, &Replica)| replica.role().role == RoleKind::Leader;
@@ -252,7 +252,7 @@ fn a_node_that_is_silent_is_missed_by_groups_at_rest() {
 }
 
 #[test]
-fn a_replica_that_was_gone_finds_the_leader_of_a_group_at_rest() {
+fn a_restarted_replica_finds_the_leader_of_a_hibernating_group() {
     let mut network = at_rest();
     let follows = |replica: &Replica| replica.role().role == RoleKind::Follower;
     let at = (0..3).find(|&at| network.nodes[at].replica(GroupId(0)).is_some_and(follows));
@@ -267,19 +267,19 @@ fn a_replica_that_was_gone_finds_the_leader_of_a_group_at_rest() {
     assert_eq!(network.won, before, "nobody was elected for that");
 }
 
-/// Where a group's leader lives.
+/// The node of a group's leader.
 fn leads(network: &Network, group: GroupId) -> Option<usize> {
     let leader = |node: &Node| node.replica(group).is_some_and(|it| it.role().role == RoleKind::Leader);
     (0..network.nodes.len()).find(|at| !network.dead.contains(at) && leader(&network.nodes[*at]))
 }
 
 #[test]
-fn a_silent_leader_whose_node_is_known_no_more_is_missed() {
+fn a_hibernating_leader_without_a_route_is_replaced() {
     let mut network = at_rest();
     let group = GroupId(0);
     let dead = leads(&network, group).expect("there is a leader");
     network.dead.insert(dead);
-    // Its place is given away before anybody has noticed that it is silent.
+    // Its route is removed before any replica has noticed the failure.
     let left = || (0..NODES).filter(|&node| node != dead as u64);
     for node in left() {
         let routes = left().map(|peer| (replica_id(0, peer), PeerId(peer))).collect();
@@ -290,7 +290,7 @@ fn a_silent_leader_whose_node_is_known_no_more_is_missed() {
 }
 
 #[test]
-fn a_silent_leader_that_is_gone_from_a_living_node_is_missed_by_who_wants_to_read() {
+fn a_read_detects_a_hibernating_leader_that_was_removed_from_a_live_node() {
     let mut network = at_rest();
     let group = GroupId(0);
     let at = leads(&network, group).expect("there is a leader");
@@ -301,7 +301,7 @@ fn a_silent_leader_that_is_gone_from_a_living_node_is_missed_by_who_wants_to_rea
     assert!(leads(&network, group).is_some(), "the two that are left have elected one of them");
 }
 
-/// Elections in the seconds after all nodes have stood still.
+/// Counts the elections in the seconds after a pause of all nodes.
 fn elections_after_pause(hibernation: Option<Duration>, nanos: u64, excuses: bool) -> u64 {
     let mut network = Network { excuses, ..Network::new(Timing { hibernation, ..Timing::default() }) };
     network.run(10 * SECOND);
@@ -324,7 +324,7 @@ fn a_pause_of_all_nodes_costs_no_leader() {
 }
 
 #[test]
-fn nodes_that_are_late_again_and_again_replace_a_dead_leader() {
+fn repeatedly_paused_nodes_replace_a_dead_leader() {
     let mut network = Network { excuses: true, ..Network::new(Timing::default()) };
     network.run(10 * SECOND);
     let dead = leads(&network, GroupId(0)).expect("it has a leader");

@@ -37,7 +37,7 @@ fn report_stored(shell: &mut Shell, next_offset: u64) -> Vec<u64> {
 }
 
 #[test]
-fn a_late_report_of_a_stored_chunk_takes_back_no_progress() {
+fn a_late_report_of_a_stored_chunk_does_not_regress_progress() {
     let mut shell = Shell::genesis(OWN, 5, voters());
     shell.start(Now::default()).expect("a new group's member starts");
     for offset in [0, 8] {
@@ -49,7 +49,7 @@ fn a_late_report_of_a_stored_chunk_takes_back_no_progress() {
 
 /// Without a leader the sender answers each reply with a chunk, so answered duplicates would multiply.
 #[test]
-fn a_repeated_chunk_is_not_answered_while_nobody_leads() {
+fn a_duplicate_chunk_is_not_answered_without_a_leader() {
     let mut shell = Shell::genesis(OWN, 5, voters());
     shell.disk.entries.insert(Index(2), Entry { term: Term(1), payload: Payload::Empty });
     shell.disk.spoilt.insert(Index(2));

@@ -1,4 +1,4 @@
-//! Whatever a remote says, and whatever an embedder reports late or twice, no replica panics.
+//! No replica panics on any message, or on any late or duplicate completion from the embedder.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::shell::{self, Cargo, Entry, Payload, Shell, Wire};
 
 const OWN: ReplicaId = ReplicaId(1);
 
-/// Small numbers meet the replica's own; large ones try its arithmetic.
+/// Small numbers collide with the replica's own, and large ones test for overflow.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![20 => 0..12u64, 1 => Just(1 << 62), 1 => Just(u64::MAX), 1 => any::<u64>()]
 }
@@ -56,7 +56,7 @@ fn append() -> impl Strategy<Value = (Body, Vec<Payload>)> {
                 last.term = Term(last.term.0.saturating_add(rise));
                 let _room = runs.push(last);
             }
-            // Mostly where it belongs.
+            // Usually the entries follow `prev`.
             let first = if first < 11 { Index(prev.index.0.saturating_add(1)) } else { Index(first) };
             let entries = EntryRange { first, bytes, runs };
             let count = last.index.0.saturating_sub(prev.index.0).min(64);
@@ -163,7 +163,7 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let hear = (1..6u64, number(), body()).prop_map(|(from, term, (mut body, payloads))| {
-        // Well formed more often than chance would have it.
+        // Makes well-formed messages more likely.
         if let (Body::RequestVote(ask), true) = (&mut body, term < 12) {
             ask.campaign_term = if ask.ballot == VoteKind::PreVote { Term(term + 1) } else { Term(term) };
         }
@@ -236,7 +236,7 @@ impl Victim {
         match step {
             Step::Hear { from, term, mut body, payloads } => {
                 if let Body::Append(append) = &mut body {
-                    // Mostly as its kind of replica gets them.
+                    // Usually the message suits the replica's kind, witness or not.
                     append.without_payloads ^= self.shell.witness;
                 }
                 let message = Message { from: ReplicaId(from), to: OWN, term: Term(term), body };
@@ -256,7 +256,7 @@ impl Victim {
                 self.take(outputs);
             }
             Step::Persisted(sequence) => {
-                // Of an earlier life, or never asked for.
+                // A token from an earlier incarnation, or one that was never issued.
                 let token = WriteToken { boot: BootEpoch(7), sequence };
                 self.input(Input::Persisted { token, result: Ok(()) });
             }
@@ -269,7 +269,7 @@ impl Victim {
                 let outputs = self.shell.propose(now, &[1, 2]);
                 self.take(outputs);
             }
-            // A shell only reports what is so: compaction of what is durable.
+            // An embedder compacts only what is durable.
             Step::Local(Input::Compact { .. }) => {
                 let index = self.shell.disk.state.applied;
                 self.input(Input::Compact { index, keep_bytes: 0, most_bytes: u64::MAX });
@@ -288,7 +288,7 @@ fn role() -> impl Strategy<Value = RoleKind> {
     prop_oneof![Just(RoleKind::Follower), Just(RoleKind::Candidate), Just(RoleKind::Leader)]
 }
 
-/// A replica of three that was brought into a role in an honest way.
+/// One of three replicas, brought into a role by valid messages.
 fn victim(role: RoleKind) -> Victim {
     victim_of(role, &[])
 }
@@ -352,7 +352,7 @@ proptest! {
     }
 }
 
-/// What a leader of a later term hears from us waits until that term is durable, whatever it sent.
+/// No reply goes to the leader of a later term before that term is durable.
 #[test]
 fn an_answer_to_a_chunk_waits_for_its_term() {
     let mut victim = victim(RoleKind::Follower);
@@ -375,9 +375,9 @@ fn an_answer_to_a_chunk_waits_for_its_term() {
     assert!(answered, "{later:?}");
 }
 
-/// Votes for a candidacy that is not durable were never asked for.
+/// Votes do not count while the candidacy is not durable, since they cannot have been requested.
 #[test]
-fn votes_that_come_before_they_are_asked_for_count_nothing() {
+fn votes_do_not_count_before_the_candidacy_is_durable() {
     let mut victim = victim(RoleKind::Follower);
     victim.input(Input::Campaign);
     let vote = |victim: &mut Victim, from: u64, ballot| {
@@ -394,9 +394,9 @@ fn votes_that_come_before_they_are_asked_for_count_nothing() {
     assert_eq!(vote(&mut victim, 3, VoteKind::Vote), RoleKind::Leader);
 }
 
-/// One message near the end of all terms would leave none in which anybody could be elected.
+/// A single message with a term near the maximum would leave no terms for elections.
 #[test]
-fn a_term_far_ahead_is_met_in_steps() {
+fn a_huge_term_is_approached_in_bounded_steps() {
     let mut victim = victim(RoleKind::Leader);
     let far = 1 << 61;
     for steps in 1..4_u64 {
@@ -418,9 +418,9 @@ fn a_term_far_ahead_is_met_in_steps() {
     assert_eq!(victim.shell.replica().status().role.role, RoleKind::Leader);
 }
 
-/// No log holds as many bytes as a number can say; adding them up must not be tried.
+/// Adding such a size to that of the log would overflow.
 #[test]
-fn a_message_that_claims_more_bytes_than_there_are_is_dropped() {
+fn a_message_whose_size_would_overflow_is_dropped() {
     let mut victim = victim(RoleKind::Follower);
     let mut runs = TermRuns::one(Position::new(Index(2), Term(1)));
     assert!(runs.push(Position::new(Index(3), Term(2))));
@@ -435,9 +435,9 @@ fn a_message_that_claims_more_bytes_than_there_are_is_dropped() {
     assert_eq!((status.last.index, status.counters.hostile), (Index(1), 1));
 }
 
-/// A group that nobody writes to holds little else than changes of its members.
+/// The log of an idle group holds little but configuration changes.
 #[test]
-fn a_message_may_hold_more_changes_of_members_than_a_group_has_members() {
+fn an_append_may_hold_many_configuration_changes() {
     let mut victim = victim(RoleKind::Follower);
     let members = |last: u64| Configuration::of_voters((1..=last).map(ReplicaId)).expect("voters");
     let payloads: Vec<_> = (0..200).map(|at| Payload::Members(members(2 + at % 2))).collect();

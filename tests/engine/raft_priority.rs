@@ -1,4 +1,4 @@
-//! Priority: one replica waits longer than the others before it stands, and less so the longer nobody leads.
+//! Election priority: a replica with an election delay campaigns later, and the delay shrinks while there is no leader.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::shell::Shell;
 
 const HESITATION: Duration = Duration::from_millis(400);
 
-/// The moments at which a replica that nobody answers stands for election, in a group of three.
+/// The times at which an isolated replica in a group of three campaigns.
 fn stands(election_delay: Duration) -> Vec<Duration> {
     let voters = Configuration::of_voters((1..=3).map(ReplicaId)).expect("voters make a group");
     let mut shell = Shell::genesis(ReplicaId(1), 7, voters);
@@ -19,7 +19,7 @@ fn stands(election_delay: Duration) -> Vec<Duration> {
         let at = shell.replica().deadline().expect("a voter waits for something");
         moments.push(Duration::from_nanos(at.0));
         let _asks = shell.handle(Now { monotonic: at, wall: None }, Input::Tick);
-        // The disk is full for a moment: it waits for a leader again.
+        // A briefly full disk makes the replica a follower again.
         for full in [true, false] {
             let _nothing = shell.handle(Now { monotonic: at, wall: None }, Input::DiskFull(full));
         }
@@ -28,16 +28,16 @@ fn stands(election_delay: Duration) -> Vec<Duration> {
 }
 
 #[test]
-fn a_lower_priority_waits_longer_and_ever_less_so() {
+fn a_lower_priority_campaigns_later_with_a_shrinking_delay() {
     let (first, second) = (stands(Duration::ZERO), stands(HESITATION));
     let behind: Vec<Duration> = first.iter().zip(&second).map(|(one, other)| *other - *one).collect();
-    // It loses 400 ms, then 200, then 100, and so on.
+    // The delay is 400 ms, then 200, then 100, and so on.
     let lost = |times: u32| HESITATION * 2 - HESITATION * 2 / 2_u32.pow(times);
     assert_eq!(behind, (1..=6).map(lost).collect::<Vec<_>>());
 }
 
 #[test]
-fn no_priority_costs_more_than_an_election_time_out() {
+fn the_election_delay_is_capped_at_an_election_timeout() {
     let (first, second) = (stands(Duration::ZERO), stands(Duration::from_secs(3_600)));
     assert_eq!(second[0] - first[0], Duration::from_millis(600));
 }

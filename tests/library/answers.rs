@@ -1,4 +1,4 @@
-//! What a real node answers: in pages that fit into a message, cut where it says so, once for each request.
+//! A real node's responses: paging within the message limit, reported truncation, and exactly-once requests.
 #![allow(clippy::disallowed_types, reason = "the public API's operations hold hash maps")]
 
 use std::collections::{BTreeSet, HashMap};
@@ -66,7 +66,7 @@ async fn neighbours_come_in_pages() {
         let other = alone.node(number).await;
         edges.push(alone.edge(hub, other).await.to_string());
     }
-    // It leaves the node and enters it: two neighbours of one edge.
+    // A self-loop is both outgoing and incoming, so it gives two neighbours.
     let own = alone.edge(hub, hub).await.to_string();
     edges.extend([own.clone(), own]);
     edges.sort_unstable();
@@ -120,7 +120,7 @@ async fn neighbours_come_in_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_query_finds_comes_in_pages_that_miss_nothing() {
+async fn query_pages_miss_no_result() {
     let mut alone = Alone::start().await;
     let mut wanted = Vec::new();
     for number in 0..60 {
@@ -181,7 +181,7 @@ async fn a_history_larger_than_a_message_is_read_whole() {
     alone.cluster.stop().await.unwrap();
 }
 
-/// What a client reads that was told nothing about sizes.
+/// The default message limit of a gRPC client.
 const ORDINARY_MESSAGE_BYTES: usize = 4 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -258,7 +258,7 @@ async fn a_named_request_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_nodes_operation_on_an_edge_says_that_it_is_one() {
+async fn a_node_operation_on_an_edge_reports_the_wrong_kind() {
     let mut alone = Alone::start().await;
     let client = alone.client().await;
     let (a, b) = (alone.node(1).await, alone.node(2).await);

@@ -1,5 +1,4 @@
-//! Nodes that come and go, as an application sees it that holds one of them. Over mutual TLS, where only who
-//! has a certificate can join.
+//! Membership changes, as an application with an embedded node sees them. Under mutual TLS only a node with a certificate can join.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -28,7 +27,7 @@ impl Authority {
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
-    /// The files of a side whose certificate this authority signed, and who trusts `trusts` too.
+    /// The files of a party with a certificate from this authority, which also trusts `trusts`.
     fn files(&self, dir: &Path, trusts: &Self) -> TlsConfig {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("names");

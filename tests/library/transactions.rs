@@ -181,7 +181,7 @@ async fn beginning(node: &KotobaCluster, statement: &str) -> (String, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_remembers_is_never_stale_and_counts_as_read() {
+async fn cached_reads_are_never_stale_and_join_the_read_set() {
     let cluster = Cluster::of(3).await;
     let [a, b] = [cluster.node(0), cluster.node(1)];
     rows(&b, "CREATE (:A {id: 1})-[:R {w: 1}]->(:B {id: 2, x: 1})").await;
@@ -212,7 +212,7 @@ async fn what_a_node_remembers_is_never_stale_and_counts_as_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scans_are_worked_on_where_the_nodes_are() {
+async fn scans_are_pushed_down_to_the_partitions() {
     let mut without_projection = ResourceLimits::default();
     without_projection.projection_memory_bytes = Some(0);
     let cluster = Cluster::with_limits(3, 8, without_projection).await;

@@ -1,4 +1,4 @@
-//! The power fails for all at once.
+//! All nodes are killed at once.
 
 use crate::{harness::Cluster, load::Load};
 

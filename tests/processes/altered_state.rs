@@ -1,5 +1,4 @@
-//! One row of one node's graph store is changed behind its back: `verify` finds it, and the members do once something
-//! else follows from it.
+//! One row in one node's store is corrupted. `verify` finds it, and so do the members once their states diverge further.
 
 use std::{ops::ControlFlow, path::Path, time::Duration};
 
@@ -39,7 +38,7 @@ async fn verify_finds_the_one_row_that_differs() {
     let difference = &verified["first_difference"];
     assert_eq!(difference["partition"], victim.partition.0, "{verified}");
     let named = difference["key"].as_str().expect("a key in hex");
-    // Behind the table, which depends on the feature level, stands the entity.
+    // The entity's key follows the table prefix, which depends on the feature level.
     assert!(named[2..].starts_with(&key[2..]), "a version of the entity {key}: {verified}");
     let members = &difference["members"];
     assert_eq!(members["n1"], members["n3"], "the others agree: {verified}");
@@ -51,7 +50,7 @@ async fn verify_finds_the_one_row_that_differs() {
     assert!(shown.stdout.starts_with(&beginning), "{}", shown.stdout);
     assert!(shown.stdout.contains(&format!("first at the row {named}\n  n1: ")), "{}", shown.stdout);
 
-    // As the error's page says: with an empty directory it receives the others' state.
+    // As the error's page advises, the node is wiped and gets a snapshot from the others.
     cluster.kill(altered);
     cluster.wipe(altered);
     cluster.launch(altered);
@@ -62,8 +61,7 @@ async fn verify_finds_the_one_row_that_differs() {
 
 const COMPARING: &str = "[replication]\nfull_sync_interval = \"300ms\"\n";
 
-/// A cluster that compares its replicas, with one partition. Its only entity is another one on the second node, and was
-/// changed since.
+/// A cluster with one partition that compares its replicas. Its only entity was altered on the second node, and then updated.
 async fn altered_cluster(nodes: usize) -> Cluster {
     let mut cluster = Cluster::prepare(nodes, 1);
     (0..nodes).for_each(|node| cluster.launch_with_settings(node, COMPARING));
@@ -116,7 +114,7 @@ async fn without_a_majority_nothing_is_replaced() {
     cluster.finish();
 }
 
-/// Changes the value of one row of a partition, on the disk of a node that does not run: the row's key, hex.
+/// Changes the value of one row on a stopped node's disk. Returns the row's key in hex.
 fn alter_a_row(directory: &Path, partition: u32) -> String {
     /// The table of nodes (docs/internals/graph-format.md).
     const NODES: u8 = 0x18;

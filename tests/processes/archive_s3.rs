@@ -135,7 +135,7 @@ impl Bucket {
     }
 }
 
-/// What a command says on standard error, and whether it has succeeded.
+/// A command's standard error, and whether it succeeded.
 fn said(command: &mut Command) -> (String, bool) {
     let output = command.output().unwrap();
     (String::from_utf8_lossy(&output.stderr).into_owned(), output.status.success())

@@ -1,4 +1,4 @@
-//! A backup is taken while clients write and a node dies; a new cluster goes on from it.
+//! A backup is taken while clients write and a node dies, and is restored as a new cluster.
 
 use std::{
     fs,
@@ -27,7 +27,7 @@ pub(crate) async fn restore(backup: &Path, cluster: &Cluster, node: usize) -> Fi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
+async fn a_restored_cluster_continues_from_the_backup() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let graph = cluster.import_graph().await;
     let client = cluster.client(WAIT_TIMEOUT).await;
@@ -81,7 +81,7 @@ async fn a_new_cluster_goes_on_where_the_backup_was_taken() {
 }
 
 impl Cluster {
-    /// Every counter has got at least as far as that.
+    /// Asserts that every counter has reached at least this value.
     pub(crate) async fn check_reached(&self, counters: Vec<(String, u64)>) {
         let client = self.client(WAIT_TIMEOUT).await;
         for (cid, acknowledged) in counters {
@@ -102,7 +102,7 @@ impl Cluster {
     }
 }
 
-/// Nothing is restored from a backup of which a part is missing, damaged or another one's.
+/// A backup with a missing, damaged or foreign part is refused.
 async fn damage_is_noticed(backup: &Path, cluster: &Cluster) {
     let partition = |number: u32| backup.join(format!("partition-{number:05}.snapshot"));
     let manifest = backup.join("backup.json");

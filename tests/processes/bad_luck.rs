@@ -1,5 +1,4 @@
-//! Directories, ports, peers and command lines that cannot work: each gives one clear sentence, and no
-//! panic or hang.
+//! Unusable directories, ports, peers and command lines: each gives one clear error, and no panic or hang.
 
 use std::{fs, time::Duration};
 
@@ -94,7 +93,7 @@ async fn a_cluster_that_is_not_there_is_unavailable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_peers_are_down_waits_and_says_for_whom() {
+async fn a_node_whose_peers_are_down_waits_and_names_them() {
     let mut cluster = Cluster::prepare(3, 4);
     cluster.launch(0);
     until_it_waits(&cluster, 0, &cluster.nodes[2].address).await;
@@ -130,7 +129,7 @@ async fn a_member_that_is_down_is_named_and_not_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_the_last_node_nor_a_stranger_can_leave() {
+async fn neither_the_last_node_nor_an_unknown_one_can_be_removed() {
     let mut cluster = Cluster::prepare(1, 4);
     cluster.launch(0);
     cluster.until_serving().await;
@@ -144,7 +143,7 @@ async fn neither_the_last_node_nor_a_stranger_can_leave() {
     cluster.finish();
 }
 
-/// The node says that it waits, and its reasons hold this text.
+/// Waits until the node reports that it is waiting, with this text among its reasons.
 async fn until_it_waits(cluster: &Cluster, node: usize, reason: &str) {
     eventually(&format!("waiting for {reason}"), WAIT_TIMEOUT, async || {
         let status = cluster.status_of(node).await?;
@@ -156,9 +155,9 @@ async fn until_it_waits(cluster: &Cluster, node: usize, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_expected_elsewhere_is_not_let_in_before_that_is_put_right() {
+async fn a_node_announced_at_another_address_is_refused_until_that_is_corrected() {
     let mut cluster = Cluster::prepare(2, 4);
-    // The first node was told of nobody, so it is a cluster of its own.
+    // The first node has no peers, so it founds its own cluster.
     cluster.launch_alone(0);
     cluster.until_serving().await;
     let (first, second) = (cluster.nodes[0].address.clone(), cluster.nodes[1].address.clone());
@@ -182,12 +181,12 @@ async fn a_directory_of_another_cluster_neither_joins_nor_harms() {
     let mut cluster = Cluster::start(4).await;
     let load = Load::start(&cluster, 2, 2).await;
     load.until_more(None, 20).await;
-    // The last node: the others are the ones that dial it, and so meet the stranger.
+    // The others dial the last node, so they will reach the foreign cluster.
     let (last, id) = (2, cluster.nodes[2].id.clone());
     cluster.kill(last);
     let (own, kept) = (cluster.nodes[last].data_dir.clone(), cluster.path("kept"));
     fs::rename(&own, &kept).expect("directories of ours");
-    // Under the same name and address, a cluster of its own. It would rejoin if the others dialled it meanwhile.
+    // It founds another cluster under the same name and address. It would rejoin if the others dialled it meanwhile.
     (0..last).for_each(|node| cluster.pause(node));
     cluster.launch_alone(last);
     eventually("lone cluster", WAIT_TIMEOUT, async || {
@@ -210,7 +209,7 @@ async fn a_directory_of_another_cluster_neither_joins_nor_harms() {
     let stranger = seen.nodes.iter().find(|node| node.id == id).expect("a member");
     assert_eq!(stranger.state, "unreachable", "what answers there is not the member: {stranger:?}");
 
-    // Told of the others, the directory is refused by its own node, too.
+    // With the others as peers, the node itself refuses the directory too.
     cluster.kill(last);
     let line = cluster.command_line(last);
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
@@ -225,7 +224,7 @@ async fn a_directory_of_another_cluster_neither_joins_nor_harms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_that_dial_are_refused_and_the_operator_is_told_once() {
+async fn unknown_peers_are_refused_and_logged_once() {
     let mut cluster = Cluster::prepare(2, 4);
     cluster.launch(0);
     cluster.launch(1);
@@ -248,13 +247,13 @@ async fn strangers_that_dial_are_refused_and_the_operator_is_told_once() {
     cluster.finish();
 }
 
-/// How a node introduces itself.
+/// A node's handshake.
 async fn handshake(address: &str) -> v1::Hello {
     let hello = peer_service(address).handshake(v1::Hello::default()).await;
     hello.expect("a running node").into_inner()
 }
 
-/// Opens a stream as a node would that introduces itself so: the code of the refusal.
+/// Opens a peer stream with this handshake, and returns the code of the refusal.
 async fn dial(cluster: &Cluster, hello: &v1::Hello) -> String {
     let frame = v1::PeerFrame { hello: Some(hello.clone()), ..Default::default() };
     let mut service = peer_service(&cluster.nodes[0].address);
@@ -263,7 +262,7 @@ async fn dial(cluster: &Cluster, hello: &v1::Hello) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_were_told_different_things_wait_and_say_what_differs() {
+async fn nodes_with_conflicting_settings_wait_and_report_the_difference() {
     let mut cluster = Cluster::prepare(2, 4);
     cluster.launch(0);
     let line = cluster.command_line(1);

@@ -14,10 +14,10 @@ pub(crate) const GREETING: [[u8; 4]; 5] = [[0x60, 0x60, 0xB0, 0x17], [0, 0, 0, 5
 pub(crate) const RESET: u8 = 0x0F;
 pub(crate) const BEGIN: u8 = 0x11;
 pub(crate) const COMMIT: u8 = 0x12;
-/// More rows than anybody could hold or wait for.
+/// A result that is too large to buffer or wait for.
 const ENDLESS: &str = "UNWIND range(1, 9999) AS a UNWIND range(1, 9999) AS b UNWIND range(1, 9999) AS c";
 
-/// What a request was answered with, rows included. Texts can be found in it.
+/// The response to a request, rows included, as searchable text.
 type Told = Result<String, String>;
 
 /// A connection in Bolt 5.0.
@@ -121,7 +121,7 @@ pub(crate) fn map(entries: &[(&str, Vec<u8>)]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_stream_and_terms_and_bounds_are_kept() {
+async fn results_stream_and_options_and_limits_hold() {
     const FILES: u32 = 128;
     let mut cluster = Cluster::prepare(1, 2);
     cluster.launch_with_files(0, FILES, "");
@@ -171,7 +171,7 @@ async fn results_stream_and_terms_and_bounds_are_kept() {
         driver.ask(RESET, &[]).unwrap();
     }
 
-    // A transaction that met another one is repeated only where all that its client was told stays true.
+    // A transaction is replayed after a conflict only if all results that its client has seen stay the same.
     let mut rival = Driver::log_on(address, "", "").unwrap();
     for (statement, is_repeated) in [
         ("MERGE (m:M) ON CREATE SET m.c = 1", false),

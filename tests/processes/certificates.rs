@@ -1,4 +1,4 @@
-//! Certificates from `cert`: who is let in with them, which are refused at the start, and their renewal.
+//! Certificates from `cert`: authentication, validation at start-up, and renewal.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -133,7 +133,7 @@ async fn renewed_files_are_taken_up_and_users_log_on_by_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_certificate_of_a_node_speaks_as_one() {
+async fn peer_calls_need_a_node_certificate() {
     let mut cluster = Cluster::prepare(1, 1);
     let dir = cluster.path("certs");
     for what in ["authority", "client app", "user ann"] {

@@ -1,4 +1,4 @@
-//! What must hold when a cluster has come to rest.
+//! The invariants of a quiescent cluster.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::{
     load::{Ledger, seq_of},
 };
 
-/// What `cargo metadata` says of a program with some 200 packages.
+/// The `cargo metadata` of a program with some 200 packages.
 const GRAPH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/shell/cli/demo/cargo_metadata.json");
 const ASK: Duration = Duration::from_secs(10);
 
@@ -68,7 +68,7 @@ pub(crate) fn canonical(line: &str) -> String {
     value.to_string()
 }
 
-/// The numbers in a counter's history as one member has it, up to its last acknowledged write at least.
+/// The numbers in a counter's history on one member, up to at least its last acknowledged write.
 pub(crate) async fn history_at(address: &str, ledger: &Ledger) -> Vec<u64> {
     let options = v1::ReadOptions {
         consistency: v1::Consistency::Session.into(),

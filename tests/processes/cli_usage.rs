@@ -1,5 +1,4 @@
-//! The program as a process: what is wrong with a command line or its surroundings is one sentence on
-//! standard error, nothing on standard output, and the documented exit status.
+//! Usage and environment errors give one sentence on standard error, nothing on standard output, and the documented exit status.
 
 use std::{
     io::Write as _,
@@ -30,7 +29,7 @@ fn refused(arguments: &[&str], status: i32, code: &str, part: &str) {
     assert!(output.stdout.is_empty(), "{arguments:?}");
 }
 
-/// An address where nobody listens.
+/// An address without a listener.
 fn nobody() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
@@ -77,7 +76,7 @@ fn a_data_directory_that_cannot_be_written_is_named() {
 }
 
 #[test]
-fn help_and_version_are_answers() {
+fn help_and_version_succeed() {
     for arguments in [&["--help"][..], &["--version"], &["import", "--help"], &["node", "create", "--help"]] {
         let output = run(arguments);
         assert_eq!(output.status.code(), Some(0), "{arguments:?}");
@@ -95,7 +94,7 @@ fn generate_writes_the_same_graph_again() {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn a_closed_pipe_is_no_error() {
     let mut child = program(&["generate", "--nodes", "100000", "--edges", "0"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -1,4 +1,4 @@
-//! The cluster secret: introduced by rolling restarts, and required of whoever speaks as a node.
+//! The cluster secret is introduced by rolling restarts, and required for all peer calls.
 
 use std::fs;
 
@@ -23,7 +23,7 @@ fn with_secret(cluster: &Cluster, node: usize, secret: &str, mode: &str) -> Vec<
     [cluster.command_line(node), flags.into()].concat()
 }
 
-/// For each way to speak as a node, whether it is refused for the lack of the secret.
+/// For each peer call, whether it is refused without the secret.
 async fn refusals(address: &str) -> [bool; 5] {
     let mut as_member = Request::new(v1::ListMembersRequest {});
     as_member.metadata_mut().insert("authorization", "Member AAAAAAAAAAAAAAAAAAAAAA==".parse().unwrap());

@@ -1,4 +1,4 @@
-//! Running the program to its end, as a user at a terminal does.
+//! Runs the program to completion.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,7 @@ use crate::{harness::POLL, program};
 /// How long any command may take. One that needs longer hangs.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(60);
 
-/// What a command came to.
+/// The exit status and output of a command.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) code: i32,
@@ -76,7 +76,7 @@ pub(crate) async fn run_within(args: &[&str], deadline: Duration) -> Finished {
     Finished { code: status.code().unwrap_or(-1), stdout: read(&out), stderr: read(&err) }
 }
 
-/// Keeps the settings of whoever runs the tests away from the processes.
+/// Removes the test runner's own settings from a command's environment.
 pub(crate) fn without_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("KOTOBA_") {
@@ -91,7 +91,7 @@ pub(crate) struct Killed(pub(crate) std::process::Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // One that has ended already is as good.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

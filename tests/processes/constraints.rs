@@ -20,7 +20,7 @@ async fn run(client: &Client, statement: &str) -> Result<Vec<Vec<Value>>, Cluste
     rows(client, statement, &Parameters::new()).await
 }
 
-/// Creates a node with this value, by a statement or a single write. Tells whether it may.
+/// Creates a node with this value, by a statement or a single write. Returns whether that succeeded.
 async fn create(client: &Client, value: i64, who: usize) -> bool {
     let properties = [("v".to_owned(), v1::Value { kind: Some(v1::value::Kind::IntValue(value)) })].into();
     let kind = Some(v1::operation::Kind::CreateNode(v1::CreateNode { properties, key: who.to_string() }));
@@ -33,7 +33,7 @@ async fn create(client: &Client, value: i64, who: usize) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_those_who_want_one_value_one_gets_it() {
+async fn only_one_concurrent_write_of_a_unique_value_succeeds() {
     let cluster = Cluster::start(4).await;
     let connect = |address| Client::connect(vec![address], Default::default());
     let clients: Vec<_> = join_all(cluster.addresses().into_iter().map(connect))
@@ -46,7 +46,7 @@ async fn of_those_who_want_one_value_one_gets_it() {
         let created = join_all((0..6).map(|who| create(&clients[who % 3], value, who))).await;
         created.into_iter().filter(|created| *created).count()
     };
-    // Whatever comes first: the constraint and one node, or no constraint.
+    // Either the constraint wins the race and one node exists, or there is no constraint.
     for value in 0..6 {
         let later = async {
             tokio::time::sleep(Duration::from_millis(value * value)).await;

@@ -1,6 +1,5 @@
-//! A node's log or state is damaged while the node is stopped. Entries of which only the contents are lost come back from
-//! other members. Replicas that have lost more take part in nothing, and say why; as soon as the others can do without them
-//! new ones take their places. Nobody has to ask for any of that.
+//! A stopped node's log or store is corrupted. Entries that lost only their payloads are repaired from other members. Replicas that lost
+//! more are faulted and report why, and are replaced once the others have a quorum without them. All of that is automatic.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -20,11 +19,11 @@ use crate::{
 
 /// A text by which the damaged entry is found in the files of the log.
 const MARK: &str = "an-entry-that-will-be-damaged";
-/// Far less than a node goes on trying one request.
+/// Far less than a node's retry deadline for one request.
 const AT_ONCE: Duration = Duration::from_secs(2);
-/// Logs keep their entries: damage to one that is not needed any more is harmless.
+/// Prevents log compaction, since damage to a compacted entry is harmless.
 const KEEPING: &str = "[store]\npersist_interval = \"1h\"\n";
-/// What the status adds as long as the others cannot do without a replica.
+/// The status suffix while a faulted replica cannot be replaced.
 const WAITS: &str = "; not replaced yet: ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,7 +47,7 @@ async fn below_level_10_a_replica_without_its_state_waits_for_the_others() {
     remove_state(&cluster.nodes[victim].data_dir.join("tables"), damaged);
     cluster.launch_with_settings(victim, settings);
 
-    // One sound replica of three is no majority.
+    // One intact replica of three is no majority.
     let waits = until_faulted(&cluster, victim, &[Some(damaged)]).await;
     assert!(waits.iter().all(|fault| fault.starts_with("KDB-0023: ")), "{waits:?}");
     let shown = cluster.command(&["status"]).await;
@@ -101,7 +100,7 @@ async fn one_partition_heals_with_damaged_tables_on_two_of_three_nodes() {
     cluster.finish();
 }
 
-/// Writes that two of three nodes hold; one of these loses the end of its log, and meets the third alone.
+/// Two of three nodes hold some writes. One of them loses the tail of its log, and then runs with only the third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_the_end_of_its_log_forgets_nothing_and_comes_back() {
     let mut cluster = Cluster::start(4).await;
@@ -125,7 +124,7 @@ async fn a_node_that_lost_the_end_of_its_log_forgets_nothing_and_comes_back() {
     cluster.until_caught_up(victim).await;
     assert_eq!(replaced(&cluster, victim), 5);
     assert_eq!(cluster.export().await, acknowledged);
-    // What it was told is on its disk: it comes back as what it is now.
+    // Its new state is durable, so it survives a restart.
     cluster.kill(victim);
     cluster.launch(victim);
     cluster.until_caught_up(victim).await;
@@ -160,9 +159,9 @@ async fn a_replica_that_lost_its_state_is_replaced() {
     cluster.finish();
 }
 
-/// Two of three logs are damaged at different places, and one of them where nobody but the other has the entry.
+/// Two of three logs are damaged at different entries. One of those has its only other copy in the other damaged log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
+async fn entries_lost_on_two_of_three_nodes_are_repaired_from_intact_copies() {
     let mut cluster = start_keeping(3, 4).await;
     let client = cluster.client(Duration::from_secs(30)).await;
     let marks = ["lost-on-the-first-node", "lost-on-the-second-node", "lost-on-both-of-these-nodes"];
@@ -173,7 +172,7 @@ async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
     for node in 0..3 {
         cluster.until_caught_up(node).await;
     }
-    // What comes now the third has not.
+    // The third node misses the following writes.
     cluster.kill(2);
     let newer = "known-to-two-nodes-and-lost-on-one";
     for name in [newer, "behind it"] {
@@ -210,7 +209,7 @@ async fn entries_lost_on_two_of_three_nodes_come_back_from_whoever_has_them() {
         client.execute(count_to(&counter.cid, 21), Some(counter.partition)).await.expect("it serves");
     }
     cluster.command(&["verify"]).await.success();
-    // Nothing is lacking any more, and nobody had to be replaced for that.
+    // All entries are repaired, and no replica had to be replaced.
     (0..3).for_each(|node| assert_eq!(replaced(&cluster, node), 0));
     let status = cluster.status().await.expect("a serving cluster");
     assert!(status.nodes.iter().flat_map(rows).all(|(_, row)| row.fault.is_empty()), "{status:?}");
@@ -235,7 +234,7 @@ async fn tables_of_one_node_and_the_log_of_another_heal_while_clients_write() {
     (0..2).for_each(|node| cluster.launch(node));
     load.until_more(None, 20).await;
     eventually("a replaced replica", WAIT_TIMEOUT, async || {
-        // Damage is met by whoever reads.
+        // A read detects the damage.
         run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
         (replaced(&cluster, 0) > 0).then_some(()).ok_or("none".to_owned())
     })
@@ -262,7 +261,7 @@ async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
     cluster.launch(0);
     cluster.until_serving().await;
     eventually("a replaced replica", WAIT_TIMEOUT, async || {
-        // What it has not met by then is met by whoever reads.
+        // A read detects the remaining damage.
         run(&["export", "--endpoints", &cluster.nodes[0].address]).await;
         (replaced(&cluster, 0) > 1).then_some(()).ok_or("too few".to_owned())
     })
@@ -272,9 +271,9 @@ async fn a_node_that_meets_a_damaged_table_while_it_starts_goes_on_and_heals() {
     cluster.finish();
 }
 
-/// Without the only node that still has it, an entry stays lost: the partition waits, and both say which one it is.
+/// While the only node with an intact copy is down, the partition waits, and both other nodes report the lost entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
+async fn a_partition_waits_for_the_only_node_with_an_intact_entry() {
     let mut cluster = start_keeping(3, 4).await;
     let counter = mark_on_all(&cluster).await;
     for node in 0..3 {
@@ -307,12 +306,12 @@ async fn a_partition_waits_for_whoever_has_what_two_of_three_nodes_have_lost() {
     cluster.finish();
 }
 
-/// An entry that no running node has in its log is not needed where one of them has its effect in its tables.
+/// A lost entry is not needed if a running node has its effect in its tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_state_of_one_node_makes_up_for_an_entry_that_two_logs_have_lost() {
+async fn a_snapshot_replaces_an_entry_that_two_logs_have_lost() {
     let mut cluster = start_keeping(3, 4).await;
     let counter = mark_on_all(&cluster).await;
-    // Only the first node will stand for election, so its log must not be the shorter one.
+    // Only the first node will campaign, so its log must not be the shorter one.
     cluster.kill(1);
     let client = cluster.client(Duration::from_secs(30)).await;
     client.execute(count_to(&counter.cid, 21), Some(counter.partition)).await.expect("two of three serve");
@@ -345,7 +344,7 @@ pub(crate) async fn start_keeping(nodes: usize, partitions: u32) -> Cluster {
     cluster
 }
 
-/// Writes the marked entry and some behind it, and waits until all three nodes have them.
+/// Writes the marked entry and some later ones, and waits until all three nodes have them.
 async fn mark_on_all(cluster: &Cluster) -> Receipt {
     let client = cluster.client(Duration::from_secs(30)).await;
     let counter = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
@@ -359,7 +358,7 @@ async fn mark_on_all(cluster: &Cluster) -> Receipt {
     counter
 }
 
-/// Waits until a node says of just these replicas that they are out of service, and why they still are: the reasons.
+/// Waits until a node reports exactly these replicas as faulted. Returns the reasons why they are not replaced yet.
 async fn until_faulted(cluster: &Cluster, node: usize, expected: &[Option<u32>]) -> Vec<String> {
     let id = &cluster.nodes[node].id;
     eventually(&format!("damaged replicas of {id}"), WAIT_TIMEOUT, async || {
@@ -383,7 +382,7 @@ fn replaced(cluster: &Cluster, node: usize) -> u32 {
     series(&text)["kotoba_partition_replaced_total"] as u32
 }
 
-/// Reads and writes of the damaged partition that the node takes are answered by the others, until it can.
+/// The node forwards reads and writes of the damaged partition to the others, until it can serve them.
 async fn asked_itself_it_answers(cluster: &Cluster, victim: usize, cid: &str, partition: u32) {
     let mut service = service(&cluster.nodes[victim].address);
     for seq in 21..=40 {
@@ -404,7 +403,7 @@ async fn asked_itself_it_answers(cluster: &Cluster, victim: usize, cid: &str, pa
     }
 }
 
-/// Flips one bit in the middle of each place in the log's files where this text stands.
+/// Flips one bit in the middle of each occurrence of this text in the log's files.
 pub(crate) fn flip_a_byte_of(text: &str, wal: &Path) {
     let mut flipped = 0;
     for file in fs::read_dir(wal).expect("the log's directory") {
@@ -437,7 +436,7 @@ fn flip_bytes_of_the_largest(directory: &Path, eighths: std::ops::Range<usize>) 
     fs::write(largest, bytes).expect("a file of ours");
 }
 
-/// Takes away the file that a log was written to last.
+/// Deletes the log's newest segment.
 fn remove_newest_segment(wal: &Path) {
     let files = fs::read_dir(wal).expect("the log's directory").map(|file| file.expect("a file").path());
     let newest = files.filter(|path| path.extension().is_some_and(|extension| extension == "wal")).max();

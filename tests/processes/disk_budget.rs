@@ -1,5 +1,5 @@
-//! The log shrinks to its bound whatever a follower lacks: one that is gone gets a snapshot when it is back, and
-//! writes are slowed down meanwhile.
+//! The log stays within its disk budget however far a follower lags. One that was down gets a snapshot when it returns, and writes are
+//! throttled meanwhile.
 
 use std::{fs, time::Duration};
 
@@ -19,15 +19,14 @@ const SETTINGS: &str = "[raft]\nkeep_bytes = 1073741824\n[log]\nsegment_bytes = 
 const SLOWLY: &str = "[network]\nsnapshot_bytes_per_second = 1048576\n";
 /// The state is 48 MiB.
 const TEXTS: u64 = 96;
-/// What is written while one of three nodes is gone, and how long the log may be: while the state is made durable, it goes
-/// on growing.
+/// The bytes written while one of three nodes is down, and the log's bound. The log keeps growing while the store is flushed.
 const GONE: (u64, u64) = (96 * MIB, 64 * MIB);
-/// The same while it is sent the state: four budgets, and what they are exceeded by.
+/// The same during a snapshot transfer: the bound is four budgets and the overshoot.
 const SENT_THE_STATE: (u64, u64) = (160 * MIB, 112 * MIB);
-/// Rounds of writes, ever slower, within which a log must shrink: the store may be slower than the writers, and old segments
-/// go only when a new one begins.
+/// Rounds of ever slower writes within which a log must shrink: the store may be slower than the writers, and old segments are deleted only
+/// when a new one begins.
 const ROUNDS_BEYOND: u64 = 6;
-/// Writes at the same time.
+/// Concurrent writes.
 const WRITERS: u64 = 8;
 
 impl Cluster {
@@ -38,8 +37,8 @@ impl Cluster {
             .sum()
     }
 
-    /// Fills the log with so many bytes and leaves the state as it is, while no log of the first two nodes may stay beyond
-    /// its bound: updates of a node that is deleted are refused when they are applied.
+    /// Writes so many bytes to the log without changing the state, by updating a deleted node, which is refused at apply time. The logs of
+    /// the first two nodes must return to their bound.
     async fn fill_log(&self, client: &Client, deleted: &str, (bytes, log_max): (u64, u64)) {
         let (mut written, mut beyond) = (0, 0);
         while written < bytes || beyond > 0 {

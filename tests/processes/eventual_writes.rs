@@ -1,4 +1,4 @@
-//! Writes that a node takes alone, and that their partitions carry out later.
+//! Queued writes, which one node acknowledges and their partitions apply later.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ use crate::{
 const PARTITIONS: u32 = 4;
 
 impl Cluster {
-    /// Waits until every node has delivered what it took, but for what was refused.
+    /// Waits until every node has delivered its queued writes, except the refused ones.
     async fn until_delivered(&self, refused: u64) {
         eventually("delivery of what is queued", WAIT_TIMEOUT, async || {
             let nodes = self.status().await?.nodes;
-            // Whoever is still reading its queue does not know what is in it.
+            // A node that is still recovering its queue does not know its contents.
             let up = nodes.iter().all(|node| node.state == "up" && node.queue_fault.is_empty());
             let queued: u64 = nodes.iter().map(|node| node.queued).sum();
             let left: u64 = nodes.iter().map(|node| node.refused).sum();
@@ -33,7 +33,7 @@ impl Cluster {
         .await;
     }
 
-    /// Asks this one node to take a write.
+    /// Queues a write at this node.
     async fn queue_at(&self, node: usize, line: &[&str]) -> Finished {
         let to = ["--consistency", "eventual", "--output", "json", "--endpoints", &self.nodes[node].address];
         run(&[line, &to[..]].concat()).await
@@ -47,7 +47,7 @@ async fn counted(client: &Client, cid: &str) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_takes_writes_and_delivers_them_when_the_others_are_back() {
+async fn a_lone_node_queues_writes_and_delivers_them_when_the_others_return() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let client = cluster.client(WAIT_TIMEOUT).await;
     let counter = client.execute(counter_named("counter"), None).await.expect("a serving cluster").cid;
@@ -79,7 +79,7 @@ async fn a_node_alone_takes_writes_and_delivers_them_when_the_others_are_back() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_taken_while_nodes_are_killed_takes_effect_once() {
+async fn queued_writes_take_effect_once_while_nodes_are_killed() {
     const CLIENTS: u64 = 4;
     const WRITES: u64 = 500;
     let mut cluster = Cluster::start(PARTITIONS).await;
@@ -122,7 +122,7 @@ async fn what_is_taken_while_nodes_are_killed_takes_effect_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_partition_refuses_is_kept_until_somebody_decides() {
+async fn a_refused_write_is_kept_until_it_is_retried_or_forgotten() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let created = cluster.command(&["node", "create", "name=Bob", "--output", "json"]).await.success().json();
     let bob = created["cid"].as_str().expect("a CID");

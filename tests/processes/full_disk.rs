@@ -1,11 +1,11 @@
-//! A disk without room: a node does not begin there, and full members keep all but new data working.
+//! Full disks: a node refuses to start on one, and full members keep serving everything but new data.
 
 use crate::{
     harness::{Cluster, WAIT_TIMEOUT, eventually},
     history::{integer, rows, start, until_ok},
 };
 
-/// More than any disk has: a node that is to leave this much free has no room.
+/// A reserve larger than any disk, so the node has no room.
 const NO_ROOM: &str = "1125899906842624";
 
 fn reserve(bytes: &str) -> String {

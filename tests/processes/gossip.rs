@@ -1,8 +1,8 @@
-//! Members find out which of them are alive, with the settings of `[membership]`.
+//! Failure detection by gossip, with the settings of `[membership]`.
 
 use crate::harness::{Cluster, WAIT_TIMEOUT, eventually};
 
-/// Streams to a paused node stand for longer than the test waits: only its heartbeats are missed.
+/// Streams to a paused node stay open for longer than the test waits, so only its missing heartbeats reveal it.
 const SETTINGS: &str = r#"
 [network]
 keep_alive_timeout = "10m"

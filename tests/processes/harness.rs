@@ -1,4 +1,4 @@
-//! A cluster of real processes on loopback ports, with what can be done to it.
+//! The test harness: a cluster of real processes on loopback ports, with fault injection.
 
 use std::{
     collections::BTreeMap,
@@ -28,16 +28,16 @@ use crate::{
     program,
 };
 
-/// The pause between two looks at what is waited for.
+/// The polling interval.
 pub(crate) const POLL: Duration = Duration::from_millis(25);
 /// How long a cluster may take to come up, elect and catch up; far more than it needs.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
-/// How long one question to one node may take.
+/// The timeout of one request to one node.
 const ASK: Duration = Duration::from_secs(3);
 /// Lines of each process' log that a failed test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
-/// A Raft group, as the tests speak of it.
+/// A Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
     Meta,
@@ -115,8 +115,7 @@ pub(crate) async fn eventually<T>(
     }
 }
 
-/// A port nobody listens at. Below the range the system takes the ports of outgoing connections from:
-/// a node that restarts must find its port free again.
+/// A free port below the ephemeral range, so that a restarting node finds it free again.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let spread = u16::try_from(std::process::id().wrapping_mul(37) % 18_000).expect("below 18,000");
@@ -131,13 +130,13 @@ pub(crate) fn free_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
-/// The generated client of one node, for questions that must not go to another.
+/// The generated client of one node, for requests that must not be routed to another.
 pub(crate) fn service(address: &str) -> ClusterServiceClient<Channel> {
     let client = ClusterServiceClient::new(channel(address));
     client.max_decoding_message_size(64 << 20).max_encoding_message_size(64 << 20)
 }
 
-/// The service that nodes speak to each other, of one node.
+/// The peer service of one node.
 pub(crate) fn peer_service(address: &str) -> PeerServiceClient<Channel> {
     PeerServiceClient::new(channel(address))
 }
@@ -158,7 +157,7 @@ impl Cluster {
         cluster
     }
 
-    /// Ends all nodes. The first one is alone from now on, and has no directory yet.
+    /// Stops all nodes. The first one then has no peers and no directory.
     pub(crate) fn begin_anew(&mut self) {
         self.running().into_iter().for_each(|node| self.kill(node));
         for node in 0..self.nodes.len() {
@@ -231,7 +230,7 @@ impl Cluster {
         self.nodes.len() - 1
     }
 
-    /// A node that does not run is no part of the cluster any more.
+    /// Removes a stopped node from the harness.
     pub(crate) fn take_node(&mut self, node: usize) -> Node {
         let node = self.nodes.remove(node);
         assert!(node.process.is_none(), "{} still runs", node.id);
@@ -244,14 +243,14 @@ impl Cluster {
         self.launch_with(node, &line);
     }
 
-    /// Starts a node's process without telling it of the others.
+    /// Starts a node's process without peers.
     pub(crate) fn launch_alone(&mut self, node: usize) {
         let mut line = self.command_line(node);
         line.retain(|arg| !arg.starts_with("--peers"));
         self.launch_with(node, &line);
     }
 
-    /// Starts a node with a settings file that says `settings`.
+    /// Starts a node with `settings` as its settings file.
     pub(crate) fn launch_with_settings(&mut self, node: usize, settings: &str) {
         let line = self.line_with_settings(node, settings);
         self.launch_with(node, &line);
@@ -296,32 +295,32 @@ impl Cluster {
         node.paused = false;
     }
 
-    /// Deletes everything a node that does not run has on its disk.
+    /// Deletes a stopped node's data directory.
     pub(crate) fn wipe(&mut self, node: usize) {
         let node = &self.nodes[node];
         assert!(node.process.is_none(), "{} still runs", node.id);
         fs::remove_dir_all(&node.data_dir).expect("a directory of ours");
     }
 
-    /// Stops a process in the middle of whatever it does.
+    /// Sends SIGSTOP.
     pub(crate) fn pause(&mut self, node: usize) {
         self.signal(node, Signal::STOP);
         self.nodes[node].paused = true;
     }
 
-    /// Lets a paused process go on.
+    /// Sends SIGCONT.
     pub(crate) fn resume(&mut self, node: usize) {
         self.signal(node, Signal::CONT);
         self.nodes[node].paused = false;
     }
 
-    /// Asks a process to end gracefully, and waits for its end.
+    /// Stops a process gracefully, and waits for it to exit.
     pub(crate) async fn terminate(&mut self, node: usize) -> i32 {
         self.signal(node, Signal::TERM);
         self.ended(node).await
     }
 
-    /// Waits until a process has ended by itself: its exit code.
+    /// Waits until a process exits by itself, and returns its exit code.
     pub(crate) async fn ended(&mut self, node: usize) -> i32 {
         let node = &mut self.nodes[node];
         let process = &mut node.process.as_mut().expect("it was started").0;
@@ -345,7 +344,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
-    /// A client of its own session that goes on trying for this long.
+    /// A client with its own session, which retries for this long.
     pub(crate) async fn client(&self, deadline: Duration) -> Client {
         let options = ClientOptions { deadline, ..ClientOptions::default() };
         Client::connect(self.addresses(), options).await.expect("addresses of ours")
@@ -359,7 +358,7 @@ impl Cluster {
         run(&line).await
     }
 
-    /// What one node says of the whole cluster.
+    /// The cluster's status according to one node.
     pub(crate) async fn status_of(&self, node: usize) -> Result<v1::StatusResponse, String> {
         let mut service = service(&self.nodes[node].address);
         match timeout(ASK, service.status(v1::StatusRequest { local: false })).await {
@@ -369,7 +368,7 @@ impl Cluster {
         }
     }
 
-    /// What the first node that answers says of the whole cluster.
+    /// The cluster's status according to the first node that answers.
     pub(crate) async fn status(&self) -> Result<v1::StatusResponse, String> {
         let mut last = "no node runs".to_owned();
         for node in 0..self.nodes.len() {
@@ -416,8 +415,7 @@ impl Cluster {
         self.nodes.iter().position(|node| node.id == id)
     }
 
-    /// Waits until a node has applied, in every group it belongs to and as a member with a vote, what the
-    /// cluster had committed when the wait began.
+    /// Waits until a node is a voter in each of its groups, and has applied all that was committed when the wait began.
     pub(crate) async fn until_caught_up(&self, node: usize) {
         let id = self.nodes[node].id.clone();
         let goal = eventually("status with all leaders", WAIT_TIMEOUT, async || {
@@ -450,12 +448,12 @@ impl Cluster {
         .await;
     }
 
-    /// A new directory or file beside those of the nodes, which goes with the cluster.
+    /// A path beside the nodes' directories, which is deleted with the cluster.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// Everything a node's processes have said so far.
+    /// The log output of a node's processes so far.
     pub(crate) fn log_of(&self, node: usize) -> String {
         read(&self.nodes[node].log)
     }
@@ -500,7 +498,7 @@ pub(crate) fn rows(node: &v1::NodeStatus) -> impl Iterator<Item = (Option<u32>, 
     meta.chain(node.partitions.iter().map(|row| (Some(row.partition), row)))
 }
 
-/// Who leads a group: of those that say they do, the one of the highest term.
+/// A group's leader: the claimant with the highest term.
 pub(crate) fn leader_in(status: &v1::StatusResponse, group: Group) -> Option<String> {
     let wanted = match group {
         Group::Meta => None,
@@ -513,7 +511,7 @@ pub(crate) fn leader_in(status: &v1::StatusResponse, group: Group) -> Option<Str
     claims.max().map(|(_, id)| id)
 }
 
-/// The highest commit index of each group that any node tells.
+/// The highest commit index that any node reports for each group.
 fn commits(status: &v1::StatusResponse) -> BTreeMap<Option<u32>, u64> {
     let mut highest = BTreeMap::new();
     for (group, row) in status.nodes.iter().flat_map(rows) {

@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-/// Sends `METHOD PATH` with exactly these headers. Returns the status and the body; 0 where nobody listens.
+/// Sends `METHOD PATH` with exactly these headers. Returns the status, or 0 if there is no listener, and the body.
 pub(crate) fn send(address: &str, request: &str, headers: &[&str], body: &str) -> (u16, String) {
     let Ok(mut stream) = TcpStream::connect(address) else { return (0, String::new()) };
     let length = format!("Content-Length: {}", body.len());

@@ -1,4 +1,4 @@
-//! What comes twice is there once, what is equal by chance is there twice, and every answer says which it was.
+//! Entity identity: repeated input is deduplicated, coincidentally equal input is not, and every response says which happened.
 
 use crate::harness::Cluster;
 
@@ -9,7 +9,7 @@ async fn alone() -> Cluster {
     cluster
 }
 
-/// How many were created, updated and unchanged. A dry run says the same before.
+/// Returns the created, updated and unchanged counts, which an earlier dry run must predict.
 async fn import(cluster: &Cluster, text: &str) -> [u64; 3] {
     let file = cluster.path("graph");
     std::fs::write(&file, text).expect("a file of ours");

@@ -1,4 +1,4 @@
-//! Whoever leads is killed, again and again, while clients write.
+//! Leaders are killed repeatedly while clients write.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ async fn ten_kills_of_leaders_lose_and_repeat_nothing() {
     load.until_more(None, 50).await;
 
     for round in 0..KILLS {
-        // The moment of the kill; it decides nothing about what must hold.
+        // The sleep only varies the time of the kill. No assertion depends on it.
         sleep(Duration::from_millis(draws.below(CALM_MS_MAX) as u64)).await;
         let partition = load.counters[draws.below(load.counters.len())].partition;
         let group = if round % 4 == 3 { Group::Meta } else { Group::Partition(partition.0) };

@@ -1,8 +1,7 @@
-//! A load that shows *exactly once, in order*: clients count in properties of entities of their own.
+//! A workload that checks exactly-once, ordered writes: each client increments counters in its own entities.
 //!
-//! Each update sets the entity's `seq` to the next number, whatever became of the one before. So the
-//! history of an entity must hold every acknowledged number once, in order; none that was refused; and of
-//! those with an unknown outcome, each at most once.
+//! Each update sets the entity's `seq` to the next number, whatever the previous outcome. So an entity's history must hold every
+//! acknowledged number once and in order, no refused number, and each number with an unknown outcome at most once.
 
 use std::{
     collections::BTreeSet,
@@ -22,12 +21,12 @@ use tokio::task::JoinHandle;
 
 use crate::harness::{Cluster, eventually};
 
-/// How long a client goes on trying one write; every outage of these tests is shorter.
+/// The retry deadline of one write. Every outage in these tests is shorter.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// How long a load may take to show progress once the cluster can answer.
 pub(crate) const PROGRESS: Duration = Duration::from_secs(20);
 
-/// An entity that one client counts in.
+/// An entity that one client increments.
 #[derive(Debug)]
 pub(crate) struct Counter {
     pub(crate) cid: String,
@@ -38,19 +37,19 @@ pub(crate) struct Counter {
     slowest_ms: AtomicU64,
 }
 
-/// What became of every number of one counter.
+/// The outcome of each write to one counter.
 #[derive(Debug)]
 pub(crate) struct Ledger {
     pub(crate) counter: Arc<Counter>,
     pub(crate) acknowledged: Vec<u64>,
-    /// May be there or not.
+    /// The numbers with unknown outcomes.
     pub(crate) unknown: Vec<u64>,
     /// Position in the partition's log of the last acknowledged write.
     pub(crate) index: u64,
     next: u64,
 }
 
-/// Clients at work.
+/// The running clients.
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) counters: Vec<Arc<Counter>>,
@@ -120,8 +119,7 @@ impl Load {
         self.counters.iter().filter(counted).map(|counter| counter.acknowledged.load(Ordering::Acquire)).sum()
     }
 
-    /// The longest that any client had to wait from one acknowledgement to the next so far, whatever failed between
-    /// them: it sends its next write when the last one is answered.
+    /// The longest time so far between two acknowledgements of one client, including failed writes. Clients write in a closed loop.
     pub(crate) fn longest_gap(&self) -> Duration {
         let slowest = self.counters.iter().map(|counter| counter.slowest_ms.load(Ordering::Acquire));
         Duration::from_millis(slowest.max().unwrap_or_default())
@@ -144,13 +142,13 @@ impl Load {
         self.counters.iter().map(reached).collect()
     }
 
-    /// Ends the clients wherever they are: nobody will answer them.
+    /// Aborts the clients, whose requests will get no answers.
     pub(crate) fn abandon(self) -> Vec<(String, u64)> {
         self.clients.iter().for_each(|client| client.abort());
         self.reached()
     }
 
-    /// Lets every client finish the write it is at: what became of all of them.
+    /// Waits for each client's current write, and returns all outcomes.
     pub(crate) async fn stop(self) -> Vec<Ledger> {
         self.stop.store(true, Ordering::Release);
         let mut ledgers = Vec::new();

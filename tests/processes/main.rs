@@ -1,5 +1,5 @@
-//! Clusters of real `kotoba-cluster` processes, and what befalls them: kills at any moment, pauses,
-//! deleted directories, wrong commands. `docs/internals/testing.md` has the rules for these tests.
+//! Clusters of real `kotoba-cluster` processes under faults: kills, pauses, deleted directories, wrong commands.
+//! `docs/internals/testing.md` has the rules for these tests.
 //!
 //! Every wait polls for what it waits for and has a deadline; no sleep decides a test. Clusters run side
 //! by side, except those of the modules in `harness::EXCLUSIVE`.

@@ -1,4 +1,4 @@
-//! More connections than a node has files for: they cost nobody but themselves.
+//! Connections beyond a node's file descriptor limit do not disturb its other work.
 
 use std::{
     io::{Read as _, Write as _},
@@ -17,10 +17,10 @@ use crate::{
 const FILES: u32 = 256;
 /// Idle connections to each node.
 const IDLE: usize = 300;
-/// Writes while there are so many; they fill several segments of the log.
+/// Writes during the flood, which fill several segments of the log.
 const WRITES: usize = 60;
 const VALUE_BYTES: usize = 200_000;
-/// Silent connections keep their places for as long as the test takes.
+/// Idle connections do not time out during the test.
 const SETTINGS: &str = "[log]\nsegment_bytes = 4194304\n[network]\nkeep_alive_timeout = \"10m\"\n";
 
 fn large_write(number: usize) -> v1::Operation {
@@ -56,7 +56,7 @@ async fn idle_connections_leave_files_for_everything_else() {
     assert!(refused.message().contains("connections"), "{refused}");
     assert_eq!(refused.metadata().get("kdb-error-code").expect("a code"), "KDB-0017");
 
-    // Another member is no client: one that restarts finds its way to nodes that have no place for clients.
+    // Peers do not count against the client limit, so a restarted member reaches nodes that are full of clients.
     assert_eq!(cluster.terminate(2).await, 0);
     cluster.launch_with_files(2, FILES, SETTINGS);
     eventually("connections between all members", WAIT_TIMEOUT, async || {

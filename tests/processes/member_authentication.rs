@@ -37,7 +37,7 @@ async fn start() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_member_tells_everybody_is_no_credential() {
+async fn a_members_public_identity_is_no_credential() {
     let cluster = start().await;
     let (target, other) = (&cluster.nodes[0].address, &cluster.nodes[2].address);
     let hello = peer_service(other).handshake(v1::Hello::default()).await.unwrap().into_inner();
@@ -71,7 +71,7 @@ async fn what_a_member_tells_everybody_is_no_credential() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_emptied_member_rejoins_with_the_password_or_on_an_admins_word() {
+async fn a_wiped_member_rejoins_with_the_password_or_an_admins_approval() {
     let mut cluster = start().await;
     cluster.kill(2);
     cluster.wipe(2);

@@ -1,4 +1,4 @@
-//! Nodes come and go while clients write.
+//! Membership changes while clients write.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl Cluster {
         node
     }
 
-    /// The same with further options. Returns what is said of the node, too.
+    /// The same with further options. Also returns the node's description.
     async fn join_with(&mut self, id: &str, options: &[&str]) -> (usize, Value) {
         let address = crate::harness::free_address();
         let line = [&["add", id, &address], options].concat();
@@ -44,7 +44,7 @@ impl Cluster {
         (node, row)
     }
 
-    /// What `member list` says is still on its way.
+    /// The pending moves that `member list` reports.
     async fn on_its_way(&self) -> u64 {
         let listed = self.member(&["list"]).await.success().json();
         let rows = listed["members"].as_array().expect("rows").iter();
@@ -73,7 +73,7 @@ async fn a_fourth_node_joins_under_load_and_takes_its_share() {
         listed["members"].as_array().expect("rows").iter().filter_map(|row| row["votes"].as_u64()).collect();
     assert_eq!((votes.len(), votes.iter().sum::<u64>()), (4, 3 * 16), "{listed}");
 
-    // It counts: with another node gone, it is needed for quorums.
+    // It is a voter: with another node down, quorums need it.
     cluster.kill(0);
     load.until_more(None, 50).await;
     cluster.launch(0);
@@ -126,7 +126,7 @@ async fn a_dead_node_is_removed_where_enough_others_are_left() {
     let refused = cluster.member(&["remove", "n3"]).await;
     refused.refused(1, "KDB-0034");
     assert!(refused.stderr.contains("left that vote: 2, replicas that each partition should have: 3"));
-    // Two copies would be enough, if both lived.
+    // Two replicas would be enough if both were up.
     let refused = cluster.member(&["remove", "n2", "--copies", "2"]).await;
     refused.refused(1, "KDB-0034");
     let why = "of the 2 voters that partition 0 would have answer 1, its members cannot change without 2";
@@ -137,7 +137,7 @@ async fn a_dead_node_is_removed_where_enough_others_are_left() {
     cluster.take_node(2);
     load.until_more(None, 50).await;
 
-    // Every partition has three living copies: it bears another loss.
+    // Every partition has three live replicas, so it survives another failure.
     cluster.kill(0);
     load.until_more(None, 20).await;
     cluster.launch(0);
@@ -168,7 +168,7 @@ async fn a_node_without_votes_holds_everything_and_a_drained_one_nothing() {
     let drained = cluster.member(&["drain", "n1"]).await.success().json();
     assert_eq!((&drained["votes"], &drained["copies"]), (&0.into(), &0.into()), "{drained}");
     load.until_more(None, 20).await;
-    // A member without data passes on what it is asked.
+    // A member without data forwards requests.
     let address = cluster.nodes[0].address.clone();
     let created =
         run_within(&["node", "create", "name=Alice", "--endpoints", &address], MOVES).await.success();

@@ -56,7 +56,7 @@ fn documented() -> BTreeSet<(&'static str, &'static str)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
+async fn metrics_match_the_manual_and_track_activity() {
     let began = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64().floor();
     let mut cluster = Cluster::prepare(3, 4);
     cluster.launch(0);
@@ -90,7 +90,7 @@ async fn the_figures_are_those_of_the_page_and_follow_what_happens() {
         assert_eq!(sum(&format!("kotoba_raft_leader{{group=\"{group}\"}}")), 1.0, "leaders of {group}");
     }
     eventually("figure of every kind", WAIT_TIMEOUT, async || {
-        // Only leaders have followers, and who has just started has heard of nobody: what the nodes say together counts.
+        // Only leaders report followers, and a node that has just started knows no peers, so the test uses the union of all nodes' metrics.
         let scraped = cluster.addresses().into_iter().map(|address| scrape(&address));
         let texts: Vec<String> = scraped
             .map(|(status, text)| {

@@ -1,4 +1,4 @@
-//! A node is its data directory, not its address: it may be started at another one, and is found there.
+//! A node's identity is its data directory, so it can restart at another address.
 
 use std::{fs, path::Path};
 
@@ -15,7 +15,7 @@ async fn a_node_may_be_started_at_another_address() {
     let created = cluster.command(&["node", "create", "--key", "kept", "name=Alice"]).await.success();
     let cid = created.stdout.split_whitespace().next().expect("a CID").to_owned();
 
-    // The last one is dialled by the others, who know only where it was.
+    // The others dial the last node, and know only its old address.
     cluster.kill(2);
     cluster.nodes[2].address = free_address();
     let mut line = cluster.command_line(2);
@@ -26,7 +26,7 @@ async fn a_node_may_be_started_at_another_address() {
     let told = cluster.log_of(2);
     assert!(told.contains("error[KDB-0002]: partitions 9 is ignored: the cluster began with 4"), "{told}");
 
-    // All at once: nobody is where anybody knows, but for what they are told at their start.
+    // All nodes move at once, so only their command lines have current addresses.
     for node in 0..3 {
         cluster.kill(node);
     }
@@ -42,7 +42,7 @@ async fn a_node_may_be_started_at_another_address() {
     cluster.finish();
 }
 
-/// Every node takes part, under the address it runs at.
+/// Waits until every node takes part under its current address.
 async fn until_known(cluster: &Cluster) {
     cluster.until_serving().await;
     for asked in 0..cluster.nodes.len() {
@@ -62,12 +62,12 @@ async fn until_known(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_node_under_a_members_name_is_refused_and_harms_nobody() {
+async fn a_second_node_under_a_members_name_is_refused_without_harm() {
     let cluster = Cluster::start(4).await;
     let member = &cluster.nodes[0];
     let (elsewhere, fresh) = (free_address(), cluster.path("twin").display().to_string());
     let others = format!("{},{}", cluster.nodes[1].address, cluster.nodes[2].address);
-    // Told of the first one or not, with a directory of its own or with a copy of the first one's.
+    // With or without the first node as a peer, and with its own directory or a copy of the first one's.
     for peers in [others.clone(), format!("{},{others}", member.address)] {
         let line =
             ["--node-id", &member.id, "--address", &elsewhere, "--data-dir", &fresh, "--peers", &peers];
@@ -113,7 +113,7 @@ async fn a_directory_that_was_replaced_stops_and_starts_no_more() {
     }
 }
 
-/// The program ends by itself, and its last word is this error.
+/// Asserts that the program exits by itself with this error.
 async fn ends_with(line: &[&str], code: &str) {
     let finished = run(line).await;
     assert_eq!(finished.code, 1, "{finished:?}");

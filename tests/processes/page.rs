@@ -1,4 +1,4 @@
-//! What a node's page may ask, and who may. `tests/page/` has what needs a browser.
+//! The requests of a node's web console, and their access control. `tests/page/` has the tests that need a browser.
 
 use kotoba_db_cluster::{client::Credentials, limits};
 use serde_json::{Value as Json, json};
@@ -99,7 +99,7 @@ async fn the_page_is_no_way_around_the_guards() {
     }
     assert_eq!(get(&page.0, "/page/query").0, 404);
 
-    // Ever more work, until it is slow on this machine. What is kept of it ends within a text.
+    // Increases the work until the statement is slow on this machine. Its recorded text is cut off within a string.
     let mut driver = Driver::log_on(&cluster.status().await.unwrap().nodes[0].bolt, "", "").unwrap();
     let long = "secret".repeat(limits::SLOW_STATEMENT_BYTES_MAX);
     let slow = (5..20).find_map(|doublings| {

@@ -1,4 +1,4 @@
-//! Processes sleep for longer than an election, and wake up believing that they still lead.
+//! Processes are paused for longer than an election, and resume as stale leaders.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ use crate::{
 const PAUSES: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_leader_steps_down_and_nobody_reads_the_past() {
+async fn a_paused_leader_steps_down_and_serves_no_stale_read() {
     let mut cluster = Cluster::start(16).await;
     let load = Load::start(&cluster, 4, 2).await;
     let readers = Readers::start(&cluster, &load.counters);
@@ -52,7 +52,7 @@ async fn a_paused_leader_steps_down_and_nobody_reads_the_past() {
 async fn a_pause_of_the_whole_machine_leaves_leaders_in_office() {
     const PARTITIONS: u64 = 16;
     let mut cluster = Cluster::start(PARTITIONS as u32).await;
-    // Groups that hibernate would bear it anyway.
+    // Hibernating groups would survive the pause anyway.
     let load = Load::start(&cluster, 8, 4).await;
     load.until_more(None, 50).await;
     let terms = async |cluster: &Cluster| -> u64 {
@@ -65,7 +65,7 @@ async fn a_pause_of_the_whole_machine_leaves_leaders_in_office() {
     sleep(Duration::from_secs(2)).await;
     (0..3).for_each(|node| cluster.resume(node));
     load.until_more(None, 200).await;
-    // A busy machine may cause one or the other. Time-outs that count the pause cause one in every group with work.
+    // A busy machine may cause a few elections. Timeouts that count the pause would cause one in every active group.
     let elections = terms(&cluster).await.saturating_sub(before);
     assert!(elections < PARTITIONS / 2, "{elections} elections");
     let ledgers = load.stop().await;
@@ -82,14 +82,14 @@ async fn until_it_follows(cluster: &Cluster, paused: usize, group: Group) {
         let Group::Partition(partition) = group else { return Ok(()) };
         let own = status.nodes.iter().find(|node| node.id == *id).ok_or("it does not list itself")?;
         let row = rows(own).find(|(its, _)| *its == Some(partition)).ok_or("it has no such group")?.1;
-        // It may be elected again, fairly; what it must not do is to go on as if nothing had happened.
+        // It may win a new election, but must not continue as the leader of its old term.
         let follows = row.role == "follower" && !row.leader.is_empty();
         if follows || (row.role == "leader" && leader == *id) { Ok(()) } else { Err(format!("{row:?}")) }
     })
     .await;
 }
 
-/// Strong reads of all counters, each from one certain node, the paused one included.
+/// Strong reads of all counters, each from a fixed node, including the paused one.
 struct Readers {
     stop: Arc<AtomicBool>,
     answered: Arc<AtomicU64>,
@@ -123,7 +123,7 @@ async fn read(address: String, counters: Vec<Arc<Counter>>, stop: Arc<AtomicBool
         }
         let options = v1::ReadOptions { partition: Some(counter.partition.0), ..Default::default() };
         let request = v1::GetEntityRequest { cid: counter.cid.clone(), options: Some(options), id: 0 };
-        // Whatever was acknowledged before the question was asked must be in the answer.
+        // Linearizability: the read must see every write that was acknowledged before it began.
         let floor = counter.acknowledged.load(Ordering::Acquire);
         let answer = timeout(Duration::from_secs(8), service.get_entity(request)).await;
         let Ok(Ok(answer)) = answer else { continue };

@@ -40,7 +40,7 @@ async fn a_node_without_quorum_is_live_and_not_ready() {
     for path in ["/healthz", "/readyz/", "/metrics/x", "/busy", "/grpc.health.v1.Health/Check"] {
         assert_eq!(get(&address, path).0, 404, "{path}");
     }
-    // As another site can make a browser send it.
+    // A cross-site request that a browser could be made to send.
     let call = "POST /kotoba.cluster.v1.ClusterService/Status";
     assert_eq!(send(&address, call, &["Content-Type: application/grpc"], "\0\0\0\0\0").0, 404);
 
@@ -58,7 +58,7 @@ async fn partitions_without_a_leader_leave_the_other_nodes_ready() {
     (0..3).for_each(|node| cluster.launch_with_settings(node, "replication_factor = 1"));
     cluster.until_serving().await;
     cluster.kill(2);
-    // What it says after a restart is not left over from before the loss.
+    // Its answer after a restart cannot be left over from before the loss.
     cluster.kill(1);
     cluster.launch(1);
     for node in [1, 0] {

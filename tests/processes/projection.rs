@@ -1,4 +1,4 @@
-//! Statements have the same results on the projection as on the store, whoever writes and whichever node is lost.
+//! Statements have the same results on the projection as on the store, with any writer and after the loss of any node.
 
 use std::{fs::File, process::Command};
 

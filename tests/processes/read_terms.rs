@@ -1,5 +1,4 @@
-//! Reads at every node, as fresh as asked for: strong ones by rounds and by lease, read here or at the leader;
-//! those of a session; and those that say how old they may be.
+//! Read consistency at every node: strong reads by read index and by lease, local or at the leader, session reads, and bounded staleness.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +17,7 @@ async fn ask(address: &str, cid: &str, options: v1::ReadOptions) -> v1::GetEntit
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_reads_as_freshly_as_it_is_asked_to() {
+async fn every_node_honours_the_requested_read_consistency() {
     let cluster = Cluster::start(4).await;
     let addresses = cluster.addresses();
     let mut asker = Asker { address: addresses[0].clone(), request_id: 1 };
@@ -26,7 +25,7 @@ async fn every_node_reads_as_freshly_as_it_is_asked_to() {
         let receipt = asker.done(named(&format!("node {round}"))).await;
         let acknowledged = Instant::now();
         for address in &addresses {
-            // Nothing is known of what the node has; what it says of its age must be true.
+            // The node may be arbitrarily stale, but the staleness that it reports must be true.
             let eventual =
                 v1::ReadOptions { consistency: v1::Consistency::Eventual.into(), ..Default::default() };
             let asked = Instant::now();
@@ -56,7 +55,7 @@ async fn every_node_reads_as_freshly_as_it_is_asked_to() {
             }
         }
     }
-    // Whoever goes on asking is told an age: the node asks its leader for it.
+    // Repeated reads get a staleness, which the node obtains from its leader.
     let receipt = asker.done(named("the last")).await;
     for address in &addresses {
         eventually("an answer that knows its age", WAIT_TIMEOUT, async || {

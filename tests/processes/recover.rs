@@ -1,4 +1,4 @@
-//! A majority of the nodes is lost for good: a new cluster begins from what is left.
+//! Disaster recovery: a new cluster is made from the survivors after the permanent loss of a majority.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ use crate::{
 const PARTITIONS: u32 = 4;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_two_of_three_nodes_hold_is_everything_that_was_acknowledged() {
+async fn recovery_from_two_of_three_nodes_keeps_all_acknowledged_writes() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     let graph = cluster.import_graph().await;
     let load = Load::start(&cluster, 4, 4).await;
@@ -68,7 +68,7 @@ async fn a_partition_without_a_sound_copy_begins_empty_and_the_others_go_on() {
     let lost = client.execute(counter_named(MARK), None).await.expect("a serving cluster");
     let mut kept = Vec::new();
     for number in 0..20 {
-        // What comes behind the damage shows that it is not the log's tail.
+        // Later entries show that the damage is not a torn tail.
         client.execute(count_to(&lost.cid, number), Some(lost.partition)).await.expect("a serving cluster");
         let other =
             client.execute(counter_named(&format!("{number}")), None).await.expect("a serving cluster");

@@ -71,7 +71,7 @@ async fn health_says_whether_the_node_serves() {
         told.push(watched.message().await.expect("it runs").expect("it goes on").status());
     }
     assert_eq!(cluster.terminate(0).await, 0);
-    // All that was said meanwhile, and then the node ended the stream: one that is cut off is an error.
+    // Drains the stream, which the node must end cleanly. An aborted stream is an error.
     while let Some(answer) = watched.message().await.expect("the node ended it") {
         told.push(answer.status());
     }

@@ -1,5 +1,4 @@
-//! Values that cannot be stored and operations that cannot be carried out, straight over gRPC and from
-//! the command line: each is refused with its code, and the node goes on.
+//! Invalid values and operations, over gRPC and from the command line: each is refused with its code, and the node keeps serving.
 
 use std::time::Duration;
 
@@ -146,7 +145,7 @@ async fn bad_values_and_operations_are_refused_with_their_code() {
     asker.refused(delete_edge(&knows), "KDB-0008").await;
     asker.refused(edge(&alice, &bob, "knows"), "KDB-0007").await;
     asker.refused(edge(&bob, &alice, "knows"), "KDB-0007").await;
-    // Bob lives again; his edges of before do not.
+    // Bob is created again, without his earlier edges.
     asker.done(named("Bob")).await;
     asker.refused(update_edge(&knows), "KDB-0008").await;
     asker.done(edge(&alice, &bob, "knows")).await;

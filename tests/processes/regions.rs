@@ -23,7 +23,7 @@ use crate::{
 /// For a node that is stopped and opened several times.
 const QUICK: &str = "[network]\nshutdown_timeout = \"200ms\"\n[log]\nsegment_bytes = 4194304\n";
 
-/// What the node at hand has of a counter.
+/// A counter's value in the local replica.
 async fn read_near(address: &str, counter: &Receipt) -> Result<(Option<u64>, Option<u64>), String> {
     let options = v1::ReadOptions { consistency: v1::Consistency::Eventual.into(), ..Default::default() };
     let request = v1::GetEntityRequest { cid: counter.cid.clone(), options: Some(options), id: 0 };
@@ -37,7 +37,7 @@ async fn connect(cluster: &Cluster, node: usize) -> Client {
     Client::connect(vec![cluster.nodes[node].address.clone()], options).await.expect("an address of ours")
 }
 
-/// Counts all counters up in one transaction.
+/// Increments all counters in one transaction.
 async fn count_all_to(client: &Client, seq: u64) {
     let statement = format!("MATCH (n) SET n.seq = {seq}");
     eventually("commit", WAIT_TIMEOUT, async || {
@@ -96,7 +96,7 @@ async fn a_switch_to_a_learner_keeps_all_of_a_transaction_or_nothing() {
     cluster.launch_with_settings(learner, QUICK);
     cluster.member(&["add", "far", &near, "--learner"]).await.success();
     count_all_to(&client, 1).await;
-    // Nothing tells from outside that the learner has levelled the clocks but a recovery from it.
+    // Only a recovery from the learner shows that it has levelled the clocks.
     eventually("learner with one state", 3 * WAIT_TIMEOUT, async || {
         for counter in &counters {
             until_counted(&near, counter, 1).await;
@@ -248,7 +248,7 @@ async fn until_replayed(address: &str, counter: &Receipt, seq: u64) {
     .await;
 }
 
-/// Starts the first node from the backup `recovered`: the number of counters, their lowest and their highest count.
+/// Starts the first node from the backup `recovered`. Returns the number of counters, and their lowest and highest values.
 async fn restored_counts(cluster: &mut Cluster) -> Vec<Value> {
     cluster.wipe(0);
     restore(&cluster.path("recovered"), cluster, 0).await.success();
@@ -258,7 +258,7 @@ async fn restored_counts(cluster: &mut Cluster) -> Vec<Value> {
     rows(&connect(cluster, 0).await, statement, &Parameters::new()).await.expect("it serves").remove(0)
 }
 
-/// Makes the backup `recovered` from a node's directory. Returns what was said.
+/// Makes the backup `recovered` from a node's directory. Returns the command's messages.
 async fn recover(cluster: &Cluster, node: usize, options: &[&str]) -> String {
     let planned = run(&["recover", "plan", &cluster.nodes[node].data_dir.to_string_lossy()]).await.success();
     let is_learner = cluster.nodes[node].id == "far";

@@ -21,8 +21,8 @@ use crate::{
     metrics::{scrape, series},
 };
 
-/// The release's program made it: a graph with updates, a node in its second life and a deleted edge; `expected.jsonl` and
-/// `history.json` are what it said then.
+/// Written by that release: a graph with updates, a node in its second generation and a deleted edge. `expected.jsonl` and `history.json`
+/// are the release's own output.
 const RELEASE_0_1: &[u8] = include_bytes!("released/e2d22dc.tar.gz");
 /// These also have labels, constraints and indexes, and `rows.jsonl` with the release's answers to `queries.cypher`.
 const WITH_CYPHER: [&[u8]; 3] =
@@ -30,7 +30,7 @@ const WITH_CYPHER: [&[u8]; 3] =
 /// This one also has the database `shop` with a full-text index, its branches `trial` and the dropped `old`, and an `archive`.
 const WITH_DATABASES: &[u8] = include_bytes!("released/c3c9cbcd.tar.gz");
 
-/// One node, to begin where the release stopped, and the directory with what it left.
+/// Prepares one node and the directory with the release's files.
 fn prepare(archive: &[u8]) -> (Cluster, PathBuf) {
     let cluster = Cluster::prepare(1, 4);
     let left = cluster.path("released");
@@ -57,7 +57,7 @@ async fn check(cluster: &Cluster, left: &Path) {
     let identity = history[0]["version"].as_str().expect("the first version is the identity");
     let told = cluster.command(&["node", "history", identity, "--output", "json"]).await.success();
     assert_eq!(told.json(), history);
-    // The node's address is another one now: it takes a moment until that is known.
+    // The node has a new address, which takes a moment to propagate.
     eventually("equal states", WAIT_TIMEOUT, async || {
         let compared = cluster.command(&["verify"]).await;
         if compared.code == 0 { Ok(()) } else { Err(compared.stderr) }
@@ -77,7 +77,7 @@ async fn a_directory_of_release_0_1_goes_on_after_kills_at_any_moment() {
     cluster.launch(0);
     check(&cluster, &left).await;
     assert!(!cluster.nodes[0].data_dir.join("graph").exists(), "the old store takes no room");
-    // Once more from what is there now.
+    // Restarts from the upgraded directory.
     assert_eq!(cluster.terminate(0).await, 0);
     cluster.launch(0);
     check(&cluster, &left).await;

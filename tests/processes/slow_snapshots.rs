@@ -1,4 +1,4 @@
-//! Snapshots that may take little of the network, and one that is damaged before it has left.
+//! Rate-limited snapshot transfers, and a snapshot that is corrupted before it is sent.
 
 use std::{
     fs::{self, File},
@@ -14,7 +14,7 @@ use crate::{
     texts::{self, TEXT_BYTES},
 };
 
-/// The log forgets at once what is applied, so a node without a disk needs a snapshot.
+/// The log is compacted as soon as it is applied, so a wiped node needs a snapshot.
 pub(crate) const SETTINGS: &str = "[raft]\nkeep_bytes = 0\n[store]\npersist_interval = \"100ms\"\n\
     [network]\nsnapshot_bytes_per_second = 1048576\n";
 const FORGETTING: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn snapshots_are_as_slow_as_they_must_be_and_sent_until_they_are_sound() {
+async fn snapshots_obey_the_rate_limit_and_are_resent_after_corruption() {
     let mut cluster = Cluster::prepare(3, 1);
     (0..3).for_each(|node| cluster.launch_with_settings(node, SETTINGS));
     cluster.until_serving().await;

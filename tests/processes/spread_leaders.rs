@@ -1,19 +1,19 @@
-//! Leaderships go back to where the map wants them when the cluster has been quiet for a while.
+//! Leadership returns to the preferred replicas once the cluster has been quiet for a while.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::harness::{Cluster, Group, eventually, leader_in};
 
 const PARTITIONS: u32 = 6;
-/// All must be quiet for fifty times as long.
+/// The cluster must be quiet for fifty election timeouts.
 const SETTINGS: &str = "[raft]\nelection_timeout = \"300ms\"\n";
-/// Far more than that takes, also where a busy machine causes elections.
+/// Far more than that takes, even if a busy machine causes elections.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Leaders = BTreeMap<u32, String>;
 
 impl Cluster {
-    /// Who should lead each partition: the first of those that hold it.
+    /// Each partition's preferred leader: its first replica.
     async fn rightful_leaders(&self) -> Leaders {
         let client = self.client(WAIT_TIMEOUT).await;
         let map = client.refresh().await.expect("a cluster that serves");
@@ -35,7 +35,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_back_leads_again_what_it_should() {
+async fn a_restarted_node_regains_its_preferred_leaderships() {
     let mut cluster = Cluster::prepare(3, PARTITIONS);
     for node in 0..3 {
         cluster.launch_with_settings(node, SETTINGS);

@@ -1,4 +1,4 @@
-//! Partitions that one node alone holds: whichever node is asked passes the question on.
+//! Partitions with a single replica: any node forwards requests for them.
 
 use std::{collections::BTreeSet, fs};
 
@@ -50,7 +50,7 @@ async fn any_node_answers_for_partitions_of_others() {
         );
     }
 
-    // Any node goes on where another one stopped.
+    // Any node can resume another node's page.
     for limit in [3, 7, 50] {
         let (edges, sources) = labelled("from", limit, &addresses).await;
         assert_eq!((edges, sources), (entering.clone(), SPOKES), "{limit} at a time");
@@ -85,7 +85,7 @@ async fn any_node_answers_for_partitions_of_others() {
     cluster.finish();
 }
 
-/// Neighbours whose labels alone are more than one message; each page is put together from what several nodes hold.
+/// The neighbours' labels alone exceed one message, and each page is merged from several nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_client_can_read_what_several_nodes_hold() {
     const EDGES: usize = 4_500;
@@ -124,7 +124,7 @@ async fn every_client_can_read_what_several_nodes_hold() {
     cluster.finish();
 }
 
-/// The edges of a label and how many nodes they leave: each page of another node.
+/// The edges with a label and the count of their sources, with each page read from another node.
 async fn labelled(label: &str, limit: u32, addresses: &[String]) -> (BTreeSet<String>, usize) {
     let query = Some(v1::query_request::Query::ByLabel(label.to_owned()));
     let mut request = v1::QueryRequest { query, limit, ..Default::default() };
@@ -145,7 +145,7 @@ async fn labelled(label: &str, limit: u32, addresses: &[String]) -> (BTreeSet<St
     (edges, nodes.len())
 }
 
-/// An entity at the index of a receipt, as one node tells it.
+/// Reads an entity from one node, at the index of a receipt.
 async fn entity_at(address: &str, receipt: &v1::ClientResponse) -> v1::Entity {
     let options = v1::ReadOptions {
         consistency: v1::Consistency::Session.into(),
@@ -157,7 +157,7 @@ async fn entity_at(address: &str, receipt: &v1::ClientResponse) -> v1::Entity {
     answer.entity.expect("it exists")
 }
 
-/// All neighbours of a node, as one node tells them.
+/// Reads all neighbours of a graph node from one cluster node.
 async fn in_pages_of(limit: u32, address: &str, cid: &str) -> Vec<v1::Neighbor> {
     let mut service = service(address);
     let mut request = v1::NeighborsRequest {

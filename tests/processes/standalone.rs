@@ -66,7 +66,7 @@ async fn a_node_that_has_founded_a_cluster_stops_for_good_when_members_dial_it()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beyond_loopback_a_node_needs_users_or_to_be_told() {
+async fn beyond_loopback_a_node_needs_users_or_an_explicit_flag() {
     let (mut cluster, port) = (Cluster::prepare(1, 1), free_port());
     cluster.nodes[0].address = format!("127.0.0.1:{port}");
     let mut line = cluster.command_line(0);

@@ -1,5 +1,4 @@
-//! A node that is stopped gracefully lets others lead first, so that nobody waits for a time-out, and waits for nobody who
-//! has nothing to say.
+//! A graceful stop transfers leadership first, so that no group waits for an election timeout. Idle streams do not delay it.
 
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -7,17 +6,17 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::harness::{Cluster, Group, leader_in, service};
 
 const PARTITIONS: u32 = 4;
-/// A machine that is busy with other things may let a transfer time out now and then, not each time.
+/// On a busy machine a transfer may time out sometimes, but not in every round.
 const ROUNDS_MAX: usize = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_hands_over_what_it_leads() {
+async fn a_stopping_node_transfers_its_leaderships() {
     let mut cluster = Cluster::start(PARTITIONS).await;
     for _ in 0..ROUNDS_MAX {
         let leader = cluster.leader_of(Group::Partition(0)).await;
         let id = cluster.nodes[leader].id.clone();
         assert_eq!(cluster.terminate(leader).await, 0);
-        // Asked once, not until it is so: the others lead already.
+        // Checked once, without polling: the others must lead already.
         let status = cluster.status().await.expect("two nodes run");
         let groups = (0..PARTITIONS).map(Group::Partition).chain([Group::Meta]);
         let led = groups.into_iter().all(|group| leader_in(&status, group).is_some_and(|by| by != id));
@@ -40,7 +39,7 @@ async fn streams_that_clients_keep_open_are_ended() {
     let mut read =
         client.get_entity_stream(ReceiverStream::new(reads)).await.expect("it serves").into_inner();
     assert_eq!(cluster.terminate(0).await, 0);
-    // A node that gives up waiting cuts them off, which is an error.
+    // A node that timed out would abort the streams, which is an error.
     assert!(written.message().await.expect("the node ended it").is_none());
     assert!(read.message().await.expect("the node ended it").is_none());
     cluster.finish();

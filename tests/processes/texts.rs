@@ -1,4 +1,4 @@
-//! Nodes of the graph with texts that are long, and that nothing can make shorter.
+//! Graph nodes with long, incompressible texts.
 
 use std::fmt::Write as _;
 

@@ -9,7 +9,7 @@ use crate::{
     load::Load,
 };
 
-/// Logs forget at once, so whoever was away finds their beginning gone.
+/// Logs are compacted at once, so a node that was down finds their beginning gone.
 const DATA: &str = "replication_factor = 2\n[raft]\nkeep_bytes = 0\n[store]\npersist_interval = \"100ms\"\n\
     [log]\nsegment_bytes = 4194304\n[network]\nshutdown_timeout = \"200ms\"\n";
 const TIE: usize = 2;
@@ -99,7 +99,7 @@ async fn two_nodes_and_a_tie_breaker_survive_the_loss_of_any_one() {
     until_whole(&cluster).await;
     assert_eq!([0, 1, TIE].map(|node| holds_secret(&cluster.nodes[node].data_dir)), [true, true, false]);
 
-    // Its vote lets a dead node go. Then there is no tie to break.
+    // Its vote allows removing a dead node. Then there is no tie to break.
     cluster.kill(1);
     cluster.until_serving().await;
     cluster.member(&["remove", "n2", "--replicas=1"]).await.success();

@@ -1,4 +1,4 @@
-//! Money moves between accounts on all partitions while nodes are killed: nobody ever sees another total, and no backup has one.
+//! The bank test: money moves between accounts on all partitions while nodes are killed. Every snapshot and backup has the same total.
 
 use std::{
     collections::BTreeSet,
@@ -31,7 +31,7 @@ pub(crate) async fn rows(
     Ok(client.cypher(statement, parameters).await?.rows)
 }
 
-/// While a node is dead, statements may find nobody, or lose the one that runs them.
+/// While a node is down, a statement may find no leader or lose its coordinator.
 fn is_of_the_dead(error: &ClusterError) -> bool {
     matches!(error.code(), ErrorCode::Unavailable | ErrorCode::UnknownOutcome | ErrorCode::Conflict)
         || error.code() == ClusterError::NoLeader.code()
@@ -212,7 +212,8 @@ async fn a_read_of_all_partitions_ends_under_full_load_and_sees_one_state() {
     cluster.finish();
 }
 
-/// Each reads all partitions and writes to one, which a node alone commits without locks. Two that miss each other draw the same.
+/// Each transaction reads all partitions and writes one, which a single node commits without locks. Two that miss each other's writes draw
+/// the same ticket.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_ticket_is_drawn_twice_while_one_node_becomes_three() {
     let mut cluster = Cluster::prepare(1, PARTITIONS);

@@ -1,4 +1,4 @@
-//! A client that is told "unknown outcome" repeats the request, and learns the first outcome.
+//! After an unknown outcome, a retry of the request returns the original outcome.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::{
     load::{count_to, counter_named},
 };
 
-/// Longer than a node goes on trying one request.
+/// Longer than a node's retry deadline for one request.
 const ANSWER: Duration = Duration::from_secs(25);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -27,7 +27,7 @@ async fn a_repeated_request_learns_the_first_outcome() {
         ..Default::default()
     };
 
-    // The leader takes the request, and nobody is there to acknowledge it.
+    // The leader appends the request, but no follower can acknowledge it.
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
     for &other in &others {
         cluster.pause(other);

@@ -1,8 +1,7 @@
-//! A cluster of an older version is upgraded node by node while clients write.
+//! A rolling upgrade while clients write.
 //!
-//! `KOTOBA_OLD_PROGRAM` names the older version's program. Without it this version stands for that one: held at the first
-//! feature level it says the same to others. What the first released program looks at when it starts, the format in
-//! `identity.json`, is looked at here.
+//! `KOTOBA_OLD_PROGRAM` names the older program. Without it this version stands in, held at the first feature level, where it speaks the
+//! same protocol. The test itself checks the format in `identity.json`, as the first release does at start-up.
 
 use std::{
     env, fs,
@@ -26,7 +25,7 @@ const HIGHEST_LEVEL: u32 = 11;
 const SOME: u64 = 20;
 
 impl Cluster {
-    /// Starts a node with the older version, and with an empty directory where that does not open the one it has.
+    /// Starts a node with the older version, on an empty directory if that version cannot open the current one.
     fn launch_old(&mut self, node: usize) {
         if self.format(node) > Some(1) {
             self.wipe(node);
@@ -44,7 +43,7 @@ impl Cluster {
         format_of(&self.nodes[node].data_dir.join("identity.json"))
     }
 
-    /// Stops a node, sees that the others go on, and returns when it takes part again.
+    /// Restarts a node, checks that the others continue meanwhile, and waits until it has rejoined.
     async fn restart(&mut self, node: usize, load: &Load, launch: fn(&mut Self, usize)) {
         assert_eq!(self.terminate(node).await, 0);
         load.until_more(None, SOME).await;
@@ -53,7 +52,7 @@ impl Cluster {
         load.until_more(None, SOME).await;
     }
 
-    /// The cluster's feature level, as every running node tells it, and those of its partitions.
+    /// The feature levels that the running nodes report for the cluster and its partitions.
     pub(crate) async fn levels(&self) -> Result<Vec<u32>, String> {
         let mut levels = Vec::new();
         for node in self.running() {
@@ -78,7 +77,7 @@ impl Cluster {
     }
 }
 
-/// What a file of ours says of its format, which is all that an older version has to understand.
+/// The format version of a file, which is all that an older release has to understand.
 fn format_of(file: &Path) -> Option<u64> {
     let json: serde_json::Value = serde_json::from_slice(&fs::read(file).ok()?).expect("a JSON text");
     json["format"].as_u64()
@@ -93,7 +92,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
 
     cluster.restart(0, &load, Cluster::launch).await;
     cluster.restart(1, &load, Cluster::launch).await;
-    // Until the last one is upgraded each may go back.
+    // Any node may be downgraded until the last one is upgraded.
     cluster.restart(1, &load, Cluster::launch_old).await;
     cluster.restart(1, &load, Cluster::launch).await;
     assert_eq!(cluster.levels().await, Ok(vec![1]));
@@ -122,7 +121,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     let files = [backup.join("backup.json"), restored.join("identity.json")];
     assert_eq!(files.map(|file| format_of(&file)), [5, HIGHEST_LEVEL.into()].map(Some));
 
-    // Who comes now must be able to do the level.
+    // A node that joins now must support the level.
     let late = cluster.add_node("late");
     cluster.launch_old(late);
     eventually("refusal", WAIT_TIMEOUT, async || {
@@ -152,7 +151,7 @@ async fn a_node_that_is_alone_keeps_its_level_and_vouches_for_no_lower_one() {
         begun.map(|begun| begun.into_inner().number).map_err(|status| status.to_string())
     };
 
-    // For all it knows the others have gone on, and a backup without a number would hold parts of their transactions.
+    // The others may have raised the level meanwhile, and a backup without a timestamp would hold partial transactions.
     [0, 1].into_iter().for_each(|node| cluster.kill(node));
     let refusal = number_of_backup(&cluster, 2).await.expect_err("it cannot know");
     assert!(refusal.contains("whether the cluster has transactions"), "{refusal}");

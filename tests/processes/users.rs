@@ -1,4 +1,4 @@
-//! From the first user to the last: who is served, and that nodes go on serving each other.
+//! Authentication from the first user to the last. Nodes keep serving each other throughout.
 
 use std::fs;
 
@@ -45,7 +45,7 @@ async fn once_there_are_users_only_they_are_served() {
     }
     cluster.command(&["verify", "--user", "ann", "--password-file", &file]).await.success();
 
-    // A node with an empty disk comes back on an admin's word, and is never open meanwhile.
+    // A wiped node rejoins with an admin's approval, and never serves without authentication meanwhile.
     cluster.kill(2);
     cluster.wipe(2);
     cluster.launch(2);

@@ -1,5 +1,5 @@
-//! Values as large and as deep as the limits say go every way; deeper ones are refused with their code,
-//! also where the decoder of the message refuses them before any service sees them.
+//! Values at the size and depth limits pass through every interface. Deeper ones are refused with their code, even if the protobuf decoder
+//! rejects them before any service sees them.
 
 use std::{collections::BTreeSet, fs};
 
@@ -30,12 +30,12 @@ fn json(depth: usize, tag: i64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_deepest_value_goes_every_way() {
+async fn the_deepest_value_passes_every_interface() {
     let cluster = Cluster::start(4).await;
     let mut tag = 0;
     for (number, address) in (0..).zip(cluster.addresses()) {
         let mut asker = Asker { address, request_id: number * 100 };
-        // With as many as these some are led by another node than the one asked.
+        // With this many writes, some go to partitions that another node leads.
         for _ in 0..8 {
             tag += 1;
             let cid = asker.done(create(nested(VALUE_DEPTH_MAX, tag))).await.result_cid;
@@ -56,7 +56,7 @@ async fn the_deepest_value_goes_every_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deeper_values_are_refused_with_their_code_on_every_way() {
+async fn deeper_values_are_refused_with_their_code_by_every_interface() {
     let mut cluster = Cluster::prepare(1, 4);
     cluster.launch(0);
     cluster.until_serving().await;

@@ -1,4 +1,4 @@
-//! A node whose disk is gone is a new replica: it must catch up before it counts.
+//! A wiped node is a new replica, which must catch up before it votes.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::{
     load::{Load, count_to, counter_named, seq_of},
 };
 
-/// Eight of the longest waits of a follower before it asks for an election.
+/// Eight times the longest election timeout.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(8);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,7 +31,7 @@ async fn a_wiped_node_rejoins_under_the_same_command_line_and_takes_its_place() 
     cluster.until_caught_up(wiped).await;
     load.until_more(None, 50).await;
 
-    // It counts again: with another node gone, it is needed for every quorum.
+    // It is a voter again: with another node down, every quorum needs it.
     let other = (wiped + 1) % 3;
     cluster.kill(other);
     load.until_more(None, 50).await;
@@ -42,8 +42,8 @@ async fn a_wiped_node_rejoins_under_the_same_command_line_and_takes_its_place() 
     cluster.finish();
 }
 
-/// Node 2 sleeps through a write that 1 and 3 acknowledge. Then 3 loses its disk and 1 is down. Were the
-/// empty node 3 to vote under its old name, it would elect 2, and the write would be lost.
+/// Node 2 misses a write that 1 and 3 acknowledge. Then 3 loses its disk and 1 is down. If the empty node 3 voted under its old identity,
+/// it would elect 2, and the write would be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_neither_votes_nor_counts_before_it_has_caught_up() {
     let (one, two, three) = (0, 1, 2);
@@ -79,7 +79,7 @@ async fn a_wiped_node_neither_votes_nor_counts_before_it_has_caught_up() {
     cluster.finish();
 }
 
-/// On every node the map forgets the replicas that were replaced, once their groups let go of them.
+/// Waits until every node's map has dropped the replaced replicas, which happens once their groups have removed them.
 async fn until_nothing_is_retired(cluster: &Cluster) {
     for node in &cluster.nodes {
         eventually(&format!("map without retired replicas on {}", node.id), WAIT_TIMEOUT, async || {
@@ -91,7 +91,7 @@ async fn until_nothing_is_retired(cluster: &Cluster) {
     }
 }
 
-/// The partition map as a node has applied it: what it answers a member that joins again.
+/// A node's applied partition map, from its response to a rejoining member.
 async fn map_of(address: &str) -> Result<PartitionMap, Status> {
     let hello = peer_service(address).handshake(v1::Hello::default()).await?.into_inner();
     let request = v1::JoinRequest {
@@ -107,10 +107,10 @@ async fn map_of(address: &str) -> Result<PartitionMap, Status> {
     Ok(meta.into_state().map)
 }
 
-/// For several elections' time, this node knows no leader of any group.
+/// Asserts that this node knows no leader of any group for several election timeouts.
 async fn nobody_leads(cluster: &Cluster, node: usize) {
     let until = Instant::now() + SEVERAL_ELECTIONS;
-    // A leader of before may need one election's time to notice that nobody follows.
+    // A former leader may need one election timeout to notice that it has lost its quorum.
     let noticed = Instant::now() + SEVERAL_ELECTIONS / 4;
     let mut looks = 0;
     while Instant::now() < until {

@@ -1,4 +1,4 @@
-//! Five nodes in three zones: no partition has two copies in one, so any zone may go.
+//! Five nodes in three zones: no partition has two replicas in one zone, so any zone may fail.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What must hold in every moment, with the names the Raft paper gives it.
+//! The safety invariants, under their names in the Raft paper.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use kotoba_db_cluster::raft::{
 
 use super::shell::{Entry, Payload, Shell};
 
-/// The observer: sees every disk, every output, every message.
+/// The invariant checker, which sees every disk, output and message.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, ReplicaId>,
     votes: BTreeMap<(ReplicaId, Term), ReplicaId>,
     /// The last index a replica acknowledged in a term.
     acknowledged: BTreeMap<(ReplicaId, Term), Index>,
-    /// What stands at a position, and the term before it: Log Matching by induction.
+    /// The entry at each position and the previous term, which prove Log Matching by induction.
     entries: BTreeMap<(Index, Term), (Payload, Option<Term>)>,
     committed: BTreeMap<Index, Entry>,
     values: BTreeSet<u64>,
@@ -23,7 +23,7 @@ pub(crate) struct Checks {
     pub(crate) counts: Counts,
 }
 
-/// What a run really exercised.
+/// Coverage counters of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) leaders: u64,
@@ -63,7 +63,7 @@ impl Checks {
         self.reads.insert(read.0, self.last_committed());
     }
 
-    /// Everything one replica said in answer to one input.
+    /// Checks a replica's outputs for one input.
     pub(crate) fn observe(
         &mut self,
         shell: &Shell,
@@ -108,7 +108,7 @@ impl Checks {
         }
     }
 
-    /// What was acknowledged in a term stays at least as long as the term.
+    /// An entry that was acknowledged in a term is not truncated in that term.
     fn nothing_taken_back(&self, shell: &Shell, from: Option<Index>) {
         let term = shell.replica().status().role.term;
         if let (Some(from), Some(&acknowledged)) = (from, self.acknowledged.get(&(shell.id, term))) {
@@ -198,7 +198,7 @@ impl Checks {
         }
     }
 
-    /// What is acknowledged to a leader equals its log.
+    /// A follower's acknowledged prefix equals the leader's log.
     fn equals_the_leaders(
         &self,
         shell: &Shell,
@@ -264,7 +264,7 @@ impl Checks {
         }
     }
 
-    /// A whole state holds exactly the committed values.
+    /// A snapshot holds exactly the committed values.
     pub(crate) fn state(&self, shell: &Shell) {
         let expected: Vec<_> = self
             .committed

@@ -1,27 +1,27 @@
-//! The language of the golden scripts: a cluster of which every step is a command.
+//! The command language of the golden scripts, which drive a cluster step by step.
 //!
 //! | command | effect |
 //! |---|---|
 //! | `cluster n=3 [promise=MS drift=PPM]` | new group; every disk answers at once |
 //! | `cluster n=3 promise=MS log [wall]` | the same where the log is the lease, maybe with bounded wall time |
-//! | `cluster n=3 [rest=MS] [low=3]` | the same where a leader without work is silent for so long, and some have a lower priority |
+//! | `cluster n=3 [rest=MS] [low=3]` | the same with a hibernation period, and with some replicas at a lower priority |
 //! | `cluster n=4 witness=4 [lone]` | the same with a witness, maybe accepting a lone copy |
-//! | `campaign 1`, `tick 1`, `advance MS` | an election begun; the deadline of a replica reached; time passes without ticks |
+//! | `campaign 1`, `tick 1`, `advance MS` | starts an election; reaches a replica's deadline; advances time without ticks |
 //! | `deliver [from=A] [to=B] [max=N]` | messages in flight arrive, oldest first; answers stay in flight |
-//! | `drop`, `duplicate` with the same choice | messages in flight are lost, or there twice |
+//! | `drop`, `duplicate` with the same choice | drops or duplicates messages in flight |
 //! | `settle` | delivers until nothing is in flight, without showing messages |
 //! | `heartbeats 1 N` | N times the leader's deadline, and a `settle` |
-//! | `partition 1`, `heal` | replicas named are cut off from the others; nobody is |
+//! | `partition 1`, `heal` | isolates the named replicas; reconnects all |
 //! | `propose 1 [count=N] [bytes=B]`, `read 1 [lease]`, `add 1 4`, `witness 1 4`, `lone 1 on\|off`, `promote 1 4`, `remove 1 3`, `set 1 voters=1,4 [learners=5]` | requests to replica 1 |
-//! | `transfer 1 [to=3]` | leader 1 is to hand leadership over |
-//! | `hold 1 [chunks]`, `release 1 [max=N\|newest-first]`, `fail 1`, `full 1 on\|off` | its disk stops, goes on, fails, is full |
+//! | `transfer 1 [to=3]` | leader 1 transfers leadership |
+//! | `hold 1 [chunks]`, `release 1 [max=N\|newest-first]`, `fail 1`, `full 1 on\|off` | its disk stalls, resumes, fails, is full |
 //! | `apply 1`, `compact 1 INDEX [keep=BYTES]`, `build 1 [bytes=B]`, `build 1 none`, `damage 1` | its state machine and snapshots |
 //! | `crash 1`, `restart 1`, `blank 4 [witness]`, `closed 2 about=1` | processes end, start, begin empty; a connection closed |
-//! | `spoil 1 INDEX…`, `lacking 1` | what is in these entries is spoilt on its disk, which a restart finds; what it lacks |
-//! | `forget 1 TERM` | its disk is as it was in that term, and a restart finds that something is missing |
-//! | `late 1 boot=B write=N` | a write is reported that may be of an earlier life |
-//! | `status`, `log 1`, `inflight` | what there is |
-//! | `followers 1` | up to where each holds the log, as leader 1 knows, and how often one of them had lost something |
+//! | `spoil 1 INDEX…`, `lacking 1` | corrupts these payloads on its disk, which a restart detects; lists its damaged entries |
+//! | `forget 1 TERM` | rolls its disk back to that term, and a restart detects the loss |
+//! | `late 1 boot=B write=N` | reports a write that may be from an earlier incarnation |
+//! | `status`, `log 1`, `inflight` | prints the replicas, a log, or the messages in flight |
+//! | `followers 1` | each follower's match index at leader 1, and how often a follower had lost entries |
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,12 +43,12 @@ pub(crate) struct Script {
     shells: BTreeMap<ReplicaId, Shell>,
     flight: Vec<Wire>,
     held: BTreeSet<ReplicaId>,
-    /// Where parts of snapshots wait for the disk, and which: the places of their ends.
+    /// For each replica whose snapshot chunks are held, the end offsets of those that wait for the disk.
     held_chunks: BTreeMap<ReplicaId, Vec<(Position, u64)>>,
     cut: BTreeSet<ReplicaId>,
     incoming: BTreeMap<ReplicaId, Position>,
     millis: u64,
-    /// Clocks know the time of day to a millisecond.
+    /// Whether clocks have wall time, to within a millisecond.
     wall: bool,
     names: u64,
     out: String,
@@ -101,7 +101,7 @@ impl<'a> Command<'a> {
 }
 
 impl Script {
-    /// Carries out one command. Returns what there is to see.
+    /// Executes one command, and returns its output.
     pub(crate) fn run(&mut self, line: &str) -> String {
         let command = Command::parse(line);
         match command.verb {

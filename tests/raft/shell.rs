@@ -1,7 +1,7 @@
-//! One replica with everything an embedder owes it: a disk, a log with payloads, a state machine.
+//! A test embedder for one replica: a disk, a log with payloads, and a state machine.
 //!
-//! Nothing here happens by itself. Whoever drives a shell decides when a write reaches the disk,
-//! when it is reported, when entries are applied and when a crash takes what was not yet durable.
+//! Nothing happens by itself. The test decides when a write reaches the disk, when it is reported, when entries are applied, and when a
+//! crash discards what is not durable.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -29,7 +29,7 @@ pub(crate) struct Entry {
     pub(crate) payload: Payload,
 }
 
-/// The naive state machine: it remembers all it was told, and up to where.
+/// A trivial state machine: all applied values, and the applied index.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(crate) struct State {
     pub(crate) applied: Index,
@@ -56,9 +56,9 @@ pub(crate) struct Disk {
     pub(crate) hard_state: HardState,
     pub(crate) start: SnapshotMeta,
     pub(crate) entries: BTreeMap<Index, Entry>,
-    /// Entries whose bytes are spoilt.
+    /// Entries with corrupt payloads.
     pub(crate) spoilt: BTreeSet<Index>,
-    /// Something is missing, and what it was is not known.
+    /// The disk has lost an unknown part of its contents.
     pub(crate) damaged: bool,
     pub(crate) state: State,
 }
@@ -76,7 +76,7 @@ impl Disk {
     }
 }
 
-/// Something on its way to the disk; carried out in order.
+/// A pending disk write. Writes complete in order.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "a handful live at a time")]
 enum Pending {
@@ -107,7 +107,7 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    /// A replica that never held anything.
+    /// A replica with empty storage.
     pub(crate) fn blank(id: ReplicaId, seed: u64) -> Self {
         Self {
             id,
@@ -186,7 +186,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Takes everything that is not on the disk.
+    /// Discards all state that is not durable.
     pub(crate) fn crash(&mut self) {
         self.replica = None;
         self.pending.clear();
@@ -199,10 +199,10 @@ impl Shell {
         self.replica.as_ref().expect("the replica runs")
     }
 
-    /// Hands over an input and carries out what can be done at once. Returns all outputs.
+    /// Feeds an input and handles the outputs that complete at once. Returns all outputs.
     pub(crate) fn handle(&mut self, now: Now, input: Input) -> Vec<Output> {
         let replica = self.replica.as_mut().expect("the replica runs");
-        // Storage that writes at once may say so in another way, and it comes to the same.
+        // Synchronous storage may call `written` instead, which must be equivalent.
         let twin = match input {
             Input::Persisted { token, result: Ok(()) } => {
                 let mut twin = replica.clone();
@@ -336,7 +336,7 @@ impl Shell {
         terms.zip(payloads).map(|(term, payload)| Entry { term, payload }).collect()
     }
 
-    /// Attaches the bytes to a message that leaves; `None` where the log no longer has them.
+    /// Attaches the payloads to an outgoing message. `None` if the log no longer has them.
     pub(crate) fn gather(&self, message: Message) -> Option<Wire> {
         let cargo = match &message.body {
             Body::Append(append) if !append.entries.is_empty() => {
@@ -380,7 +380,7 @@ impl Shell {
         self.pending.len()
     }
 
-    /// Carries out the oldest write. Returns the token to report, if it has one.
+    /// Completes the oldest write. Returns the token to report, if it has one.
     pub(crate) fn write_one(&mut self) -> Option<WriteToken> {
         match self.pending.pop_front()? {
             Pending::Purge(meta) => {
@@ -413,7 +413,7 @@ impl Shell {
         }
     }
 
-    /// Tells that a write is done.
+    /// Reports a completed write.
     pub(crate) fn complete(&mut self, now: Now, token: WriteToken) -> Vec<Output> {
         self.handle(now, Input::Persisted { token, result: Ok(()) })
     }

@@ -1,4 +1,4 @@
-//! A world of replicas in which everything that can go wrong does, from one seed.
+//! A deterministic simulation of one Raft group with seeded fault injection.
 
 #![allow(clippy::disallowed_types, reason = "two hashes of one run are compared, none is kept")]
 
@@ -20,7 +20,7 @@ use super::{
     shell::{Shell, Wire},
 };
 
-/// How rough a run is. Some faults are wholly off in some runs, so that others get far.
+/// The fault rates of a run. Some runs disable some faults entirely (swarm testing), so that the others reach deep states.
 #[derive(Clone, Debug)]
 struct Weather {
     loss: u64,
@@ -80,7 +80,7 @@ impl Weather {
 #[derive(Clone, Debug)]
 enum Event {
     Deliver(Wire),
-    /// The disk of a replica carries out some of its writes.
+    /// A replica's disk completes some of its writes.
     Disk(ReplicaId, u64),
     Complete(ReplicaId, u64, WriteToken),
     Apply(ReplicaId, u64),
@@ -109,7 +109,7 @@ pub(crate) struct World {
     blocked: BTreeSet<(ReplicaId, ReplicaId)>,
     paused: BTreeMap<ReplicaId, u64>,
     full: BTreeSet<ReplicaId>,
-    /// The voters the group shall have.
+    /// The target set of voters.
     wanted: Vec<ReplicaId>,
     gone: BTreeSet<ReplicaId>,
     names: u64,
@@ -377,7 +377,7 @@ impl World {
         }
     }
 
-    /// Carries out some writes; each is reported on its own, in any order.
+    /// Completes some writes. Each is reported separately, in any order.
     fn disk(&mut self, id: ReplicaId, boot: u64) {
         if self.full.contains(&id) {
             return;
@@ -414,7 +414,7 @@ impl World {
         self.schedule(wait, Event::Client);
         let running: Vec<_> =
             self.shells.values().filter(|shell| shell.replica.is_some()).map(|shell| shell.id).collect();
-        // Any replica that believes it leads is asked, also one that was deposed long ago.
+        // Requests go to any replica that believes it leads, including stale leaders.
         let leaders: Vec<_> = running
             .iter()
             .copied()
@@ -449,7 +449,7 @@ impl World {
         values
     }
 
-    /// One step towards the voters the group shall have.
+    /// Makes one configuration change towards the target voters.
     fn administer(&mut self, leader: ReplicaId) {
         let replica = self.shells[&leader].replica();
         let configuration = replica.configuration();
@@ -485,7 +485,7 @@ impl World {
         self.schedule(wait, Event::Fault);
         let all: Vec<_> = self.shells.keys().copied().filter(|id| !self.gone.contains(id)).collect();
         let Some(&victim) = self.random.pick(&all) else { return };
-        // Whoever leads is the most interesting victim.
+        // The leader is the preferred victim.
         let leader = self.leader().filter(|_| self.random.chance(400));
         let victim = leader.unwrap_or(victim);
         let weather = self.weather.clone();
@@ -528,7 +528,7 @@ impl World {
         if shell.replica.is_none() {
             return;
         }
-        // What was on its way may have reached the disk, unreported.
+        // Pending writes may have reached the disk without being reported.
         for _ in 0..self.random.below(3) {
             let _unreported = shell.write_one();
         }
@@ -576,7 +576,7 @@ impl World {
         }
     }
 
-    /// A directory is lost: the replica never comes back; another takes its place.
+    /// Loses a replica's directory for good, and replaces the replica.
     fn wipe(&mut self, victim: ReplicaId) {
         if !self.settled_members() || !self.wanted.contains(&victim) || self.wanted.len() < 3 {
             return;
@@ -596,7 +596,7 @@ impl World {
         id
     }
 
-    /// Wants another set of voters.
+    /// Chooses a new target set of voters.
     fn resize(&mut self) {
         if !self.settled_members() || self.shells.len() > 12 {
             return;
@@ -610,7 +610,7 @@ impl World {
         }
     }
 
-    /// Every fault ends; those who are gone stay gone.
+    /// Ends all faults. Lost replicas stay lost.
     pub(crate) fn heal(&mut self) {
         self.calm = true;
         self.weather = Weather::calm();
@@ -636,7 +636,7 @@ impl World {
             };
             let values = self.propose(leader);
             let last = *values.last().expect("a proposal has values");
-            // No client helps: what is lost must be found by the leader itself.
+            // Without client requests, the leader must detect lost messages by itself.
             self.weather.clients_every_ms = 1_000_000;
             self.run(Duration::from_secs(10));
             if !self.checks.committed_value(last) {

@@ -1,4 +1,4 @@
-//! What a statement gets from outside, beside the graph and its parameters.
+//! A statement's external inputs, other than the graph and its parameters.
 
 use super::value::{DateTime, Zone};
 
@@ -8,21 +8,21 @@ const DEFAULT_MEMORY_BYTES: usize = 512 << 20;
 /// Where and when a statement runs. Equal contexts, statements and graphs have equal results.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The moment that `datetime()` and its like tell.
+    /// The current time, for `datetime()` and similar functions.
     pub now: DateTime,
-    /// What `rand()` begins with. Results reveal it.
+    /// The seed of `rand()`. Results reveal it.
     pub seed: u64,
     /// With the seed it decides `randomUUID()`, which is as unpredictable as this key: take it from the operating system.
     pub uuid_key: [u8; 32],
     /// Bytes that a statement's rows, values and parameters may take. Beyond them it ends with an error that names the operator.
     pub memory_bytes_max: usize,
-    /// What `elementId()` tells of a node's or relationship's name.
+    /// Formats the id of a node or relationship for `elementId()`.
     pub element_id: fn(&[u8; 32]) -> String,
-    /// The same, backwards. `None`: it is no such text.
+    /// The inverse of `element_id`. `None`: the text is not an element id.
     pub parse_element_id: fn(&str) -> Option<[u8; 32]>,
-    /// What `SHOW DATABASES` tells: the name that drivers know this graph by.
+    /// The name by which drivers know this graph, for `SHOW DATABASES`.
     pub database: String,
-    /// What `dbms.product()` tells: a product and its version.
+    /// The product and its version, for `dbms.product()`.
     pub product: (String, String),
 }
 

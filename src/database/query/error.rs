@@ -1,4 +1,4 @@
-//! Why a statement has no result.
+//! Statement errors.
 
 use std::fmt;
 
@@ -6,14 +6,14 @@ use super::{graph::Failure, temporal::Problem};
 
 /// A statement that cannot be run, or that ended early.
 ///
-/// What it wrote until then is still in its transaction: whoever runs the transaction takes it back.
+/// The statement's earlier writes stay in its transaction, which the caller must roll back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     /// Neo4j's status code. Drivers decide by it whether to try again.
     pub code: &'static str,
     /// What, where, and what to do next.
     pub message: String,
-    /// What openCypher calls this mistake. Empty where it has no name.
+    /// openCypher's name for the error, or empty if it has none.
     pub detail: &'static str,
     /// When it was found.
     pub phase: Phase,
@@ -21,7 +21,7 @@ pub struct Error {
     pub position: Option<Position>,
 }
 
-/// When a mistake is found.
+/// When an error is detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Before anything is read or written.
@@ -30,14 +30,14 @@ pub enum Phase {
     Run,
 }
 
-/// A place in a statement.
+/// A position in a statement's text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Bytes before it.
+    /// The byte offset.
     pub offset: usize,
-    /// Lines up to it, its own included.
+    /// The line, from 1.
     pub line: usize,
-    /// Characters of its line up to it, itself included.
+    /// The column in characters, from 1.
     pub column: usize,
 }
 
@@ -71,12 +71,12 @@ impl Error {
     pub(crate) const SYNTAX: &'static str = "Neo.ClientError.Statement.SyntaxError";
     pub(crate) const TYPE: &'static str = "Neo.ClientError.Statement.TypeError";
 
-    /// A mistake in the statement itself.
+    /// A syntax error.
     pub(crate) fn syntax(detail: &'static str, offset: usize, message: impl Into<String>) -> Self {
         Self::compile(Self::SYNTAX, detail, offset, message)
     }
 
-    /// A mistake that is found before the statement runs.
+    /// A compile-time error.
     pub(crate) fn compile(
         code: &'static str,
         detail: &'static str,
@@ -87,7 +87,7 @@ impl Error {
         Self { code, message: message.into(), detail, phase: Phase::Compile, position }
     }
 
-    /// A mistake that only the values show.
+    /// A run-time error.
     pub(crate) fn run(code: &'static str, detail: &'static str, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), detail, phase: Phase::Run, position: None }
     }
@@ -112,7 +112,7 @@ impl Error {
         matches!(self.code, Self::TYPE | Self::ARGUMENT | Self::ARITHMETIC)
     }
 
-    /// Counts lines and columns, and tells them in the message.
+    /// Computes the line and column, and adds them to the message.
     pub(crate) fn locate(mut self, text: &str) -> Self {
         let Some(position) = &mut self.position else { return self };
         *position = Position::in_text(text, position.offset);

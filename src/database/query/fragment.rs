@@ -1,4 +1,4 @@
-//! The beginning of a statement, which can run where the nodes are.
+//! Fragments: the first operators of a statement, pushed down to the partitions.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use super::{
     value::{Map, Node, Value},
 };
 
-/// What is to be made of nodes, without asking the graph: filters, projections, a limit, partial aggregates. It may be applied to
-/// the nodes of a scan in any portions; the statement makes its result of all their rows.
+/// Operators over nodes that do not read the graph: filters, projections, a limit, partial aggregates. A fragment may be applied to any
+/// subsets of a scan's nodes; the statement combines all their rows.
 ///
-/// It is written in Cypher, so that programs of different versions mean the same by it.
+/// It is sent as Cypher text, so that different releases interpret it alike.
 #[derive(Clone, Debug)]
 pub struct Fragment {
     text: Arc<str>,
@@ -35,20 +35,20 @@ pub struct Fragment {
 /// A page of a scan through a [`Fragment`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Scanned {
-    /// What the fragment has made of some nodes.
+    /// The fragment's output for some nodes.
     pub rows: Vec<Vec<Value>>,
-    /// The others, which it has not seen.
+    /// The nodes to which it was not applied.
     pub nodes: Vec<Arc<Node>>,
     /// Where the next page begins. `None`: this is the last one.
     pub resume: Option<Vec<u8>>,
 }
 
 impl Fragment {
-    /// Reads clauses that work on nodes `n`.
+    /// Parses clauses over nodes `n`.
     ///
     /// # Errors
     ///
-    /// Where they are no Cypher, need the graph, or could make more rows than they get.
+    /// If they are invalid Cypher, read the graph, or could return more rows than they get.
     pub fn parse(text: &str, parameters: Map) -> Result<Self, Error> {
         let tree = parser::parse(&format!("UNWIND $nodes AS n {text}"))?;
         stack::with_levels(tree.levels, move || {
@@ -83,7 +83,7 @@ impl Fragment {
         &self.text
     }
 
-    /// What their `$names` stand for.
+    /// The values of their parameters.
     #[must_use]
     pub fn parameters(&self) -> &Map {
         &self.parameters

@@ -7,7 +7,7 @@ use crate::{Analyzer, Error, Map, Notification, SearchKind, Severity, Similarity
 
 const DIMENSIONS_MAX: u16 = 4096;
 
-/// What a command's `OPTIONS` come to.
+/// The parsed `OPTIONS` of a command.
 #[derive(Debug)]
 pub(crate) struct IndexOptions {
     /// `None`: a range index or a constraint.

@@ -1,7 +1,7 @@
 //! Cypher: from a statement to rows. It must know nothing of storage, partitions or the network.
 //!
-//! Pure, like the consensus engine: a statement is a future that asks a [`Graph`] for what it needs, and does nothing else.
-//! Whoever embeds it polls that future in a runtime of its own.
+//! It is sans-IO, like the consensus engine: a statement is a future whose only effects are calls to a [`Graph`]. The embedder polls that
+//! future in its own runtime.
 //!
 //! | module | is for |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! A graph in memory, for tests and for whoever wants to try the language.
+//! A graph in memory, for tests and experiments.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,10 +13,10 @@ use super::{
     value::{Map, Node, NodeId, Relationship, RelationshipId},
 };
 
-/// Items of one answer: few enough that tests see what pages do.
+/// Items of one page: few enough that tests exercise paging.
 const PAGE: usize = 100;
 
-/// A graph that is gone with the program. It looks through all nodes to find one.
+/// A graph without persistence. Every search for nodes is a full scan.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryGraph {
     nodes: BTreeMap<NodeId, Arc<Node>>,
@@ -35,11 +35,11 @@ impl MemoryGraph {
         Self::default()
     }
 
-    /// A name that no other entity has.
+    /// Allocates a unique id.
     fn name(&mut self) -> [u8; 32] {
         self.created += 1;
         let mut name = [0; 32];
-        // `id()` tells the first 63 bits.
+        // `id()` returns the first 63 bits.
         name[..8].copy_from_slice(&(self.created << 1).to_be_bytes());
         name
     }
@@ -82,13 +82,13 @@ fn failure(code: &'static str, message: String) -> Failure {
     Failure { code, message }
 }
 
-/// The names that come after the last page.
+/// The ids after the last page.
 fn behind<K>(after: Option<&[u8]>, name: fn([u8; 32]) -> K) -> (Bound<K>, Bound<K>) {
     let last = after.and_then(|after| after.try_into().ok());
     (last.map_or(Bound::Unbounded, |last| Bound::Excluded(name(last))), Bound::Unbounded)
 }
 
-/// One page of items, each with its name.
+/// One page of items, each with its id.
 fn page<'a, T: 'a>(mut items: impl Iterator<Item = ([u8; 32], &'a Arc<T>)>) -> Page<Arc<T>> {
     let (mut found, mut last) = (Vec::new(), None);
     for (name, item) in items.by_ref().take(PAGE) {
@@ -105,7 +105,7 @@ fn passes(node: &Node, filter: &NodeFilter) -> bool {
         })
 }
 
-/// Where a page of hops ended: the node that it was at, and its relationship.
+/// Decodes the resume token of a page of hops: a node and its last relationship.
 fn position(resume: &[u8]) -> Option<(usize, Option<RelationshipId>)> {
     let (from, relationship) = resume.split_first_chunk::<8>()?;
     let from = usize::try_from(u64::from_be_bytes(*from)).ok()?;
@@ -144,7 +144,7 @@ impl Graph for MemoryGraph {
     }
 
     async fn expand(&mut self, expansion: &Expansion, after: Option<&[u8]>) -> Result<Page<Hop>, Failure> {
-        // A page ends behind a relationship of one of the nodes: that is where the next one begins.
+        // The next page resumes after the last relationship of the previous one.
         let (first, last_seen) = after.and_then(position).unwrap_or_default();
         let mut hops = Vec::new();
         for (from, id) in expansion.from.iter().enumerate().skip(first) {

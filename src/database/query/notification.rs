@@ -27,7 +27,7 @@ pub struct Notification {
     pub title: Arc<str>,
     /// In a sentence or two.
     pub description: Arc<str>,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
     /// Such as `UNRECOGNIZED`: clients leave some categories out.
     pub category: Arc<str>,
@@ -35,13 +35,13 @@ pub struct Notification {
     pub position: Option<Position>,
 }
 
-/// How bad something is.
+/// The severity of a notification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// It can stay.
+    /// No action is needed.
     #[default]
     Information,
-    /// It should be seen to.
+    /// The statement should be fixed.
     Warning,
 }
 

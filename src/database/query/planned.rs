@@ -1,4 +1,4 @@
-//! A statement's latest plan. It is used again while the graph answers the same to all that the planner has asked.
+//! Caches a statement's latest plan. It is reused while the schema and the estimates that the planner read are unchanged.
 
 use std::{
     cell::RefCell,
@@ -29,7 +29,7 @@ pub(super) struct PlannerContext<'a> {
     pub(super) projection: Option<&'a Projection>,
 }
 
-/// A plan that can run, and what it rests on.
+/// An executable plan, and the planner's inputs.
 #[derive(Debug)]
 pub(super) struct Planned {
     pub(super) plan: Plan,
@@ -142,7 +142,7 @@ mod tests {
     use crate::{Procedures, binder::bind, parser};
 
     #[test]
-    fn a_plan_is_made_anew_when_something_that_it_rests_on_has_changed() {
+    fn a_cached_plan_is_invalidated_when_its_inputs_change() {
         let tree = parser::parse("MATCH (a:A)-[:R]->(b:B) RETURN a, b").unwrap();
         let (bound, latest) = (bind(&tree, &Procedures::default()).unwrap(), Latest::default());
         let plan = |finds_any_value, count, is_spread| {

@@ -27,7 +27,7 @@ struct Tenant {
 }
 
 impl Pool {
-    /// One of so many bytes.
+    /// A pool with this capacity.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         Self { total: Arc::default(), subtotal: None, tenant: None, bytes_max }
@@ -61,12 +61,12 @@ impl Pool {
     }
 }
 
-/// What one holds of a pool, until it is dropped.
+/// One holder's reservation in a pool, until it is dropped.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Share {
     pool: Pool,
-    /// Who that is, like "a statement".
+    /// The holder, for messages, like "a statement".
     holder: &'static str,
     bytes: usize,
     bytes_max: usize,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_holds_another_lacks_until_it_is_gone() {
+    fn a_share_is_reserved_until_it_is_dropped() {
         let pool = Pool::new(3 << 20);
         let [mut a, mut b, mut c] = [(); 3].map(|()| Share::new(pool.clone(), "one", 2 << 20));
         assert_eq!(a.hold(2 << 20), Ok(()));

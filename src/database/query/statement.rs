@@ -1,4 +1,4 @@
-//! A statement, and the rows that it gives.
+//! Prepared statements and their result cursors.
 
 use std::{cell::Cell, collections::VecDeque, future::poll_fn, sync::Arc};
 
@@ -28,7 +28,7 @@ use super::{
 /// Encoded bytes of the rows after which [`Cursor::next_batch`] returns.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// A statement that makes sense. It can run as often as wanted, with other parameters.
+/// A prepared statement. It can run any number of times, with different parameters.
 #[derive(Clone, Debug)]
 pub struct Statement {
     bound: Arc<BoundStatement>,
@@ -42,16 +42,16 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// Reads a statement.
+    /// Parses and binds a statement.
     ///
     /// # Errors
     ///
-    /// Where it is no Cypher, or cannot work whatever the graph holds.
+    /// If it is invalid Cypher, or cannot work on any graph.
     pub fn parse(text: &str) -> Result<Self, Error> {
         Self::parse_with(text, Procedures::built_in())
     }
 
-    /// Reads a statement that can call these procedures.
+    /// Parses a statement that can call these procedures.
     ///
     /// # Errors
     ///
@@ -136,7 +136,7 @@ impl Statement {
         self.mode == Mode::Explain || !self.bound.writes
     }
 
-    /// What its user must be allowed to do. The engine checks nothing: whoever runs the statement does.
+    /// The privilege that its user needs. The caller must check it; the engine does not.
     #[must_use]
     pub fn privilege(&self) -> Privilege {
         if self.mode == Mode::Explain { Privilege::Read } else { self.bound.privilege }
@@ -203,13 +203,13 @@ impl Statement {
             && plan.iter().all(|operator| is_call(operator) || operator.is_relational())
     }
 
-    /// Plans the statement for what there is in a graph. It runs while rows are taken from the cursor.
+    /// Plans the statement for a graph. It runs lazily, as rows are taken from the cursor.
     ///
     /// The graph can be borrowed or given away: the cursor gives it back.
     ///
     /// # Errors
     ///
-    /// Where a parameter is missing, or the graph does not answer.
+    /// If a parameter is missing, or the graph fails.
     pub async fn run<G: Graph>(
         &self,
         mut graph: G,
@@ -251,10 +251,10 @@ impl Statement {
             graph.expect_changes();
         }
         let mut session = ExecutionContext { run: Run::new(context, parameters, *width, meter)?, graph };
-        let moment = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain);
-        let moment = moment
-            .map(|moment| {
-                stack::with_levels(*levels, || evaluate(moment, &mut Vec::new(), &session.run.env()))
+        let point_in_time = self.bound.as_of.as_ref().filter(|_| self.mode != Mode::Explain);
+        let point_in_time = point_in_time
+            .map(|point_in_time| {
+                stack::with_levels(*levels, || evaluate(point_in_time, &mut Vec::new(), &session.run.env()))
             })
             .transpose()?;
         if let Some(command) = self.bound.user_command.as_ref().filter(|_| self.is_administration()) {
@@ -263,10 +263,10 @@ impl Statement {
         } else if let Some(command) =
             self.bound.database_command.as_ref().filter(|_| self.is_administration())
         {
-            let command = command.resolve(&session.run.parameters, moment)?;
+            let command = command.resolve(&session.run.parameters, point_in_time)?;
             session.run.counters.system_updates = session.graph.change_databases(command).await?.into();
-        } else if let Some(moment) = moment {
-            Box::pin(session.graph.read_as_of(&moment)).await?;
+        } else if let Some(point_in_time) = point_in_time {
+            Box::pin(session.graph.read_as_of(&point_in_time)).await?;
         } else if let Some(checks) = self.checks.as_ref().filter(|checks| !checks.is_settled()) {
             session.run.notifications = Box::pin(checks.run(&mut session.graph, &schema)).await;
         }
@@ -314,7 +314,7 @@ impl Statement {
     }
 }
 
-/// The result of a statement, as far as somebody wants it.
+/// A statement's result, which is computed on demand.
 #[derive(Debug)]
 pub struct Cursor<G> {
     planned: Arc<Planned>,
@@ -338,11 +338,11 @@ impl<G: Graph> Cursor<G> {
         &self.bound.columns
     }
 
-    /// The next rows, at most so many. Fewer only where there are no more.
+    /// The next rows, up to a maximum. Fewer are returned only at the end.
     ///
     /// # Errors
     ///
-    /// Where the statement cannot go on. There are no rows after an error.
+    /// If the statement fails. There are no rows after an error.
     pub async fn next(&mut self, max: usize) -> Result<Vec<Vec<Value>>, Error> {
         self.take(max, usize::MAX).await
     }
@@ -357,7 +357,7 @@ impl<G: Graph> Cursor<G> {
     }
 
     async fn take(&mut self, rows_max: usize, bytes_max: usize) -> Result<Vec<Vec<Value>>, Error> {
-        // One more than wanted: then it is known whether there are more.
+        // One row of lookahead shows whether there are more.
         while !self.is_complete && self.ready.len() <= rows_max && self.ready_bytes < bytes_max {
             self.read().await?;
         }
@@ -435,11 +435,11 @@ impl<G: Graph> Cursor<G> {
         Ok(())
     }
 
-    /// Ends the statement: what it writes is written, even where its rows are not wanted.
+    /// Ends the statement. All its writes are made, even if its rows were not taken.
     ///
     /// # Errors
     ///
-    /// Where that does not work.
+    /// If the statement fails.
     pub async fn finish(mut self) -> Result<(Summary, G), Error> {
         self.discard_rows().await?;
         Ok((self.summary(), self.session.graph))

@@ -2,7 +2,7 @@
 
 use super::plan::Description;
 
-/// What kind of statement it was. Neo4j's drivers want to know.
+/// The kind of a statement, as Neo4j's drivers report it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// It read.
@@ -78,13 +78,13 @@ impl Counters {
     }
 }
 
-/// What there is to tell about a statement beside its rows.
+/// The summary of a statement's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// What kind of statement it was.
     pub kind: Kind,
     /// What it changed.
     pub counters: Counters,
-    /// How it works, if it began with EXPLAIN or PROFILE: the operators in order, each before those inside it.
+    /// The plan, with `EXPLAIN` or `PROFILE`: the operators in order, each before those inside it.
     pub plan: Option<Vec<Description>>,
 }

@@ -8,7 +8,7 @@ use std::{
 
 use super::{Context, Cursor, Error, Map, MemoryGraph, Phase, Statement, Summary, Value};
 
-/// Polls a future that waits for nobody: it only lets others go first.
+/// Runs a future that yields but never waits.
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
@@ -81,7 +81,7 @@ fn indexes_are_used() {
 }
 
 #[test]
-fn mistakes_have_codes_and_places() {
+fn errors_have_codes_and_positions() {
     for (text, code, detail, phase) in [
         ("RETURN 1 +", "SyntaxError", "UnexpectedSyntax", Phase::Compile),
         ("RETURN a", "SyntaxError", "UndefinedVariable", Phase::Compile),
@@ -117,7 +117,7 @@ fn mistakes_have_codes_and_places() {
 }
 
 #[test]
-fn rows_come_in_portions_and_no_sooner_than_wanted() {
+fn rows_are_produced_lazily_in_batches() {
     let mut graph = MemoryGraph::new();
     run(&mut graph, "UNWIND range(1, 1000) AS x CREATE (:N {x: x})").unwrap();
     let mut cursor = begin(&mut graph, "PROFILE MATCH (n:N) RETURN n.x", Context::default()).unwrap();
@@ -171,7 +171,7 @@ fn a_statement_that_takes_too_much_names_the_operator() {
     }
 }
 
-/// What strangers send may be refused, but must not overflow the stack of a thread, which has 2 MiB.
+/// Untrusted statements may be refused, but must not overflow a thread's stack of 2 MiB.
 #[test]
 fn nesting_is_bounded_everywhere() {
     let nested = |open: &str, middle: &str, close: &str, depth: usize| {

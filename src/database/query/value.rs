@@ -1,4 +1,4 @@
-//! What an expression can be.
+//! Cypher's values.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 /// Named values.
 pub type Map = BTreeMap<Arc<str>, Value>;
 
-/// A value of a query. Equality here is that of the parts, not Cypher's: `NaN` differs from itself, and `1` from `1.0`.
+/// A Cypher value. `==` is structural, not Cypher's `=`: `NaN` differs from itself, and `1` from `1.0`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Value {
-    /// Nothing, or not known.
+    /// A missing or unknown value.
     Null,
     /// True or false.
     Boolean(bool),
     /// A whole number.
     Integer(i64),
-    /// Any other number.
+    /// A floating-point number.
     Float(f64),
     /// Text.
     String(Arc<str>),
-    /// Bytes that are no text.
+    /// A byte string.
     Bytes(Arc<[u8]>),
-    /// Values in order.
+    /// A list.
     List(Arc<Vec<Value>>),
     /// Named values.
     Map(Arc<Map>),
@@ -41,28 +41,28 @@ pub enum Value {
     DateTime(DateTime),
     /// A length of time.
     Duration(Duration),
-    /// A place.
+    /// A spatial point.
     Point(Point),
     /// A node.
     Node(Arc<Node>),
     /// A relationship.
     Relationship(Arc<Relationship>),
-    /// Nodes that are connected.
+    /// A path.
     Path(Arc<Path>),
 }
 
-/// Names a node. The bytes mean nothing here.
+/// An opaque node id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub [u8; 32]);
 
-/// Names a relationship. The bytes mean nothing here.
+/// An opaque relationship id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RelationshipId(pub [u8; 32]);
 
 /// A node as it was when it was read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
+    /// Its id.
     pub id: NodeId,
     /// Its labels.
     pub labels: BTreeSet<Arc<str>>,
@@ -81,24 +81,24 @@ impl Node {
 /// A relationship as it was when it was read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Relationship {
-    /// Its name.
+    /// Its id.
     pub id: RelationshipId,
     /// Its type.
     pub kind: Arc<str>,
-    /// The node it leaves.
+    /// Its start node.
     pub start: NodeId,
-    /// The node it enters.
+    /// Its end node.
     pub end: NodeId,
     /// Its properties. None is null.
     pub properties: Map,
 }
 
-/// Nodes that are connected, and by what.
+/// Alternating nodes and relationships.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Path {
     /// One more than relationships.
     pub nodes: Vec<Arc<Node>>,
-    /// Each connects the node at its place with the next one, in either direction.
+    /// Relationship `i` connects nodes `i` and `i + 1`, in either direction.
     pub relationships: Vec<Arc<Relationship>>,
 }
 
@@ -119,13 +119,13 @@ pub struct LocalTime {
 /// A time of day at an offset from UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Time {
-    /// Since midnight, where the offset is.
+    /// Since local midnight.
     pub nanoseconds: i64,
     /// East of Greenwich.
     pub offset_seconds: i32,
 }
 
-/// A day and a time of day, wherever.
+/// A date and a time of day, without a time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LocalDateTime {
     /// Since 1970-01-01T00:00:00.
@@ -141,7 +141,7 @@ pub struct DateTime {
     pub seconds: i64,
     /// Beyond those, less than a second.
     pub nanoseconds: u32,
-    /// Where it is told.
+    /// The time zone.
     pub zone: Zone,
 }
 
@@ -167,7 +167,7 @@ pub struct Duration {
     pub nanoseconds: u32,
 }
 
-/// A place in a coordinate system.
+/// A point in a coordinate system.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Point {
     /// The system: 4326 and 4979 are WGS 84, 7203 and 9157 are Cartesian.

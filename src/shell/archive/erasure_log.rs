@@ -1,4 +1,4 @@
-//! The register in which erasures wait for the archiver. They change the past, so no change row tells of them.
+//! The register in which erasures wait for the archiver. They change past versions, so they have no change rows.
 
 use kotoba_graph::mvcc::Identity;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
@@ -10,7 +10,7 @@ const ENTITIES_MAX: usize = 16_384;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingErasure {
-    /// Issued for it alone.
+    /// A timestamp that was issued only for this erasure.
     pub id: Timestamp,
     pub is_complete: bool,
     pub entities: Vec<Identity>,

@@ -35,7 +35,7 @@ pub enum Base {
     Missing,
 }
 
-/// What the owner sees at a moment.
+/// The owner's current state.
 #[derive(Clone, Copy, Debug)]
 pub struct Situation {
     /// How far the rounds have come. Zero: there was none yet.

@@ -1,4 +1,4 @@
-//! `backup`: the state of every partition as files, taken while the cluster serves.
+//! `backup`: an online backup, with a snapshot file for each partition.
 //!
 //! The backup of a whole cluster is that of `neo4j`, with one for each further database in the folder [`FURTHER`].
 
@@ -39,16 +39,16 @@ use super::{
 };
 
 /// Partitions saved at the same time.
-const TOGETHER: usize = 64;
-/// How often the nodes that hold a partition are asked for it, all of them together.
+const CONCURRENT_PARTITIONS: usize = 64;
+/// Attempts to fetch a partition, over all its replicas.
 const ATTEMPTS: usize = 6;
 const PAUSE: Duration = Duration::from_millis(500);
-/// A node that sends nothing for so long is given up for another one.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// After this long without data, the next replica is tried.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Has the further databases' backups under their names.
+/// The folder with the backups of the other databases, under their names.
 pub(super) const FURTHER: &str = "databases";
-/// Lists them. It stands beside the folder, so that a restore notices if either is missing.
+/// The list of those databases. It lies beside the folder, so that a restore notices if either is missing.
 pub(super) const LIST: &str = "databases.json";
 
 pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
@@ -60,7 +60,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let first = save_database(&client, unfinished.path(), as_of, level).await?;
     // Without a timestamp the cluster has run no statement, so it has no other database.
     let further =
-        if is_named || first.number.is_none() { Vec::new() } else { databases::further(&client).await? };
+        if is_named || first.timestamp.is_none() { Vec::new() } else { databases::further(&client).await? };
     if !further.is_empty() && (!as_of.is_none_or(is_time) || level < FeatureLevel::COMMIT_IDS) {
         let what = "the cluster has several databases, each with its own timestamps: add --database, or give --as-of a time and \
                     leave out --feature-level";
@@ -92,7 +92,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<ExitCode, ClusterError> {
     let (seconds, names) =
         (began.elapsed().as_secs_f64(), Vec::from_iter(listed.iter().map(|database| &database.name)));
     let summary = json!({
-        "partitions": count, "bytes": bytes, "seconds": seconds, "number": all[0].number, "further_databases": names,
+        "partitions": count, "bytes": bytes, "seconds": seconds, "number": all[0].timestamp, "further_databases": names,
     });
     output::print(args.output.output, &summary, || {
         let of = if listed.is_empty() { String::new() } else { format!(" of {} databases", all.len()) };
@@ -119,7 +119,7 @@ struct SavedDatabase {
     partitions: usize,
     bytes: u64,
     /// The timestamp of its snapshot.
-    number: Option<u64>,
+    timestamp: Option<u64>,
 }
 
 async fn save_database(
@@ -150,7 +150,7 @@ async fn save_database(
             saved = save_all(client, cluster.partition_count, dir, level).await?;
         }
     }
-    let number = Some(begun.number).filter(|number| *number > 0);
+    let timestamp = Some(begun.number).filter(|timestamp| *timestamp > 0);
     let registers = if begun.registers.is_empty() {
         Some(Registers::default())
     } else {
@@ -164,7 +164,7 @@ async fn save_database(
     let count = saved.len();
     let bytes: u64 = saved.iter().map(|partition| partition.bytes).sum();
     let manifest =
-        Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).with(number, &registers);
+        Manifest::new(cluster.cluster_id, cluster.replication_factor, saved).with(timestamp, &registers);
     let manifest = as_of.into_iter().try_fold(manifest, rewound)?;
     if let Some(timestamp) = manifest.timestamp() {
         // Without a retention, nothing was collected while the files were written.
@@ -189,7 +189,7 @@ async fn save_database(
         }
     }
     manifest.write(dir)?;
-    Ok(SavedDatabase { partitions: count, bytes, number: manifest.timestamp().map(|timestamp| timestamp.0) })
+    Ok(SavedDatabase { partitions: count, bytes, timestamp: manifest.timestamp().map(|timestamp| timestamp.0) })
 }
 
 /// The backup at an earlier timestamp. Says so if its schema may not be that of the time.
@@ -212,13 +212,13 @@ async fn save_all(
     let progress = &Progress::new("backup", u64::from(partitions));
     let saving = (0..partitions).map(PartitionId).map(|partition| async move {
         let saved = save(client, partition, dir, level).await?;
-        progress.one_more();
+        progress.increment();
         Ok::<_, ClusterError>(saved)
     });
-    stream::iter(saving).buffered(TOGETHER).try_collect().await
+    stream::iter(saving).buffered(CONCURRENT_PARTITIONS).try_collect().await
 }
 
-/// Saves one partition, from whichever node that holds it has it to give.
+/// Saves one partition, trying its replicas in turn.
 async fn save(
     client: &Client,
     partition: PartitionId,
@@ -233,7 +233,7 @@ async fn save(
         // Members may have changed since.
         let cluster = client.refresh().await?;
         let holders = holders_of(&cluster, partition);
-        // Each node gives some of them.
+        // Spreads the partitions over the nodes.
         let Some(address) = holders.get((partition.0 as usize + attempt) % holders.len().max(1)) else {
             continue;
         };
@@ -287,7 +287,7 @@ async fn next(
     let broken = |why: &str| {
         ClusterError::new(ErrorCode::Unavailable, format!("the node at {address} stopped sending: {why}"))
     };
-    match timeout(SILENCE_MAX, parts.message()).await {
+    match timeout(IDLE_TIMEOUT, parts.message()).await {
         Ok(part) => part.map_err(|status| broken(status.message())),
         Err(_) => Err(broken("no data for too long")),
     }

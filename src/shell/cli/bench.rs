@@ -1,4 +1,4 @@
-//! `bench`: a closed loop; each client sends its next operation when the last one is answered.
+//! `bench`: a closed-loop benchmark. Each client sends its next operation when the last one is answered.
 
 use std::{
     process::ExitCode,
@@ -32,29 +32,29 @@ const READ_NODES: usize = 1000;
 pub(super) async fn run(args: BenchArgs) -> Result<ExitCode, ClusterError> {
     let client = connect(args.connect.clone()).await?;
     let partitions = client.partitions().await?;
-    let maker = Arc::new(Maker { value: "x".repeat(args.value_bytes), partitions });
-    // What cannot be stored is refused here, not counted as so many errors.
-    maker.create(client.client_id(), 0, 0)?;
-    let figures = match (args.op, args.mode) {
-        (BenchOp::Put, BenchMode::Unary) => put_unary(&client, &args, &maker).await?,
-        (BenchOp::Put, BenchMode::Stream) => put_stream(&client, &args, &maker).await?,
-        (BenchOp::Get, _) => get(&client, &args, &maker).await?,
+    let generator = Arc::new(NodeGenerator { value: "x".repeat(args.value_bytes), partitions });
+    // An invalid value fails here once, instead of counting as an error of each operation.
+    generator.create(client.client_id(), 0, 0)?;
+    let measurements = match (args.op, args.mode) {
+        (BenchOp::Put, BenchMode::Unary) => put_unary(&client, &args, &generator).await?,
+        (BenchOp::Put, BenchMode::Stream) => put_stream(&client, &args, &generator).await?,
+        (BenchOp::Get, _) => get(&client, &args, &generator).await?,
     };
-    print(&args, &figures)?;
-    if figures.latencies.is_empty() {
+    print(&args, &measurements)?;
+    if measurements.latencies.is_empty() {
         let what = format!("no operation was answered within {} s", args.seconds);
         return Err(ClusterError::new(ErrorCode::Unavailable, what));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(args: &BenchArgs, figures: &Figures) -> Result<(), ClusterError> {
+fn print(args: &BenchArgs, measurements: &Measurements) -> Result<(), ClusterError> {
     let op = if args.op == BenchOp::Put { "put" } else { "get" };
     let mode = if args.mode == BenchMode::Unary { "unary" } else { "stream" };
-    let (p50, p99) = (figures.percentile_ms(50.0), figures.percentile_ms(99.0));
+    let (p50, p99) = (measurements.percentile_ms(50.0), measurements.percentile_ms(99.0));
     let json = json!({
-        "op": op, "mode": mode, "clients": args.clients, "ops_per_s": figures.per_second(),
-        "p50_ms": p50, "p99_ms": p99, "errors": figures.errors,
+        "op": op, "mode": mode, "clients": args.clients, "ops_per_s": measurements.per_second(),
+        "p50_ms": p50, "p99_ms": p99, "errors": measurements.errors,
     });
     output::print(args.output.output, &json, || {
         columns(&[
@@ -63,26 +63,26 @@ fn print(args: &BenchArgs, figures: &Figures) -> Result<(), ClusterError> {
                 op,
                 mode,
                 args.clients,
-                format!("{:.0}", figures.per_second()),
+                format!("{:.0}", measurements.per_second()),
                 format!("{p50:.3}"),
                 format!("{p99:.3}"),
-                figures.errors
+                measurements.errors
             ],
         ])
     })
 }
 
-/// What was measured so far.
+/// The measurements so far.
 #[derive(Debug)]
-struct Figures {
+struct Measurements {
     latencies: Histogram<u64>,
     errors: u64,
     elapsed: Duration,
 }
 
-impl Figures {
+impl Measurements {
     fn new() -> Result<Self, ClusterError> {
-        // A fixed range: a longer wait counts as its upper end.
+        // The range is fixed, and longer latencies are clamped to it.
         let latencies = Histogram::new_with_max(LATENCY_MICROS_MAX, 3)
             .map_err(|error| ClusterError::new(ErrorCode::Internal, format!("no histogram: {error}")))?;
         Ok(Self { latencies, errors: 0, elapsed: Duration::ZERO })
@@ -95,16 +95,15 @@ impl Figures {
         }
     }
 
-    /// An operation that had no answer when time was up: an error, if it had waited longer than any answer
-    /// should take.
+    /// Records an operation that was in flight at the deadline. It is an error if it had already waited too long.
     fn note_unanswered(&mut self, waited: Duration) {
-        if waited >= TOO_LONG {
+        if waited >= UNANSWERED_MAX {
             self.errors += 1;
         }
     }
 
     fn add(&mut self, other: &Self) {
-        // The same precision and range everywhere: this cannot fail.
+        // All histograms have the same precision and range, so this cannot fail.
         let added = self.latencies.add(&other.latencies);
         debug_assert!(added.is_ok());
         self.errors += other.errors;
@@ -121,21 +120,21 @@ impl Figures {
 
 /// How long one write of a stream is tried.
 const STREAM_DEADLINE: Duration = Duration::from_secs(10);
-/// The longest latency told apart, in microseconds: ten minutes.
+/// The largest recorded latency: ten minutes.
 const LATENCY_MICROS_MAX: u64 = 600_000_000;
 
-/// An operation that is under way this long when time is up counts as failed.
-const TOO_LONG: Duration = Duration::from_secs(1);
+/// An operation that has been in flight this long at the deadline counts as failed.
+const UNANSWERED_MAX: Duration = Duration::from_secs(1);
 
-/// Makes nodes that no other run and no other client makes.
+/// Generates nodes that are unique across runs and clients.
 #[derive(Clone, Debug)]
-struct Maker {
+struct NodeGenerator {
     value: String,
     partitions: u32,
 }
 
-impl Maker {
-    /// The creation of a node, and where it will live.
+impl NodeGenerator {
+    /// The operation that creates a node, and its partition.
     fn create(
         &self,
         run: &str,
@@ -151,11 +150,11 @@ impl Maker {
     }
 }
 
-async fn put_unary(client: &Client, args: &BenchArgs, maker: &Arc<Maker>) -> Result<Figures, ClusterError> {
-    let maker = Arc::clone(maker);
+async fn put_unary(client: &Client, args: &BenchArgs, generator: &Arc<NodeGenerator>) -> Result<Measurements, ClusterError> {
+    let generator = Arc::clone(generator);
     let later = v1::Consistency::from(args.consistency.consistency) == v1::Consistency::Eventual;
     closed_loop(client, args, move |session, number, at| {
-        let made = maker.create(session.client_id(), number, at);
+        let made = generator.create(session.client_id(), number, at);
         async move {
             let (operation, partition) = made?;
             if later {
@@ -167,8 +166,8 @@ async fn put_unary(client: &Client, args: &BenchArgs, maker: &Arc<Maker>) -> Res
     .await
 }
 
-async fn get(client: &Client, args: &BenchArgs, maker: &Maker) -> Result<Figures, ClusterError> {
-    let nodes = Arc::new(nodes_to_read(client, maker).await?);
+async fn get(client: &Client, args: &BenchArgs, generator: &NodeGenerator) -> Result<Measurements, ClusterError> {
+    let nodes = Arc::new(nodes_to_read(client, generator).await?);
     let terms = args.consistency.read_from();
     let reader = (args.mode == BenchMode::Stream).then(|| client.reader());
     closed_loop(client, args, move |session, number, at| {
@@ -187,13 +186,12 @@ async fn get(client: &Client, args: &BenchArgs, maker: &Maker) -> Result<Figures
     .await
 }
 
-/// Every client in a task of its own, all in the session of this program. `operation` gets the client's number and how
-/// many it has sent.
+/// Runs each client in its own task, all in one session. `operation` gets the client's number and its count of sent operations.
 async fn closed_loop<F>(
     client: &Client,
     args: &BenchArgs,
     operation: impl Fn(Client, u32, u64) -> F + Clone + Send + 'static,
-) -> Result<Figures, ClusterError>
+) -> Result<Measurements, ClusterError>
 where
     F: Future<Output = Result<(), ClusterError>> + Send,
 {
@@ -204,49 +202,49 @@ where
     for number in 0..args.clients {
         let (session, operation) = (session.clone(), operation.clone());
         clients.spawn(async move {
-            let mut figures = Figures::new()?;
+            let mut measurements = Measurements::new()?;
             for at in 0.. {
                 if Instant::now() >= end {
                     break;
                 }
                 let sent = Instant::now();
-                // What is under way at the end is not waited for.
+                // Operations in flight at the deadline are abandoned.
                 let Ok(outcome) = timeout_at(end, operation(session.clone(), number, at)).await else {
-                    figures.note_unanswered(sent.elapsed());
+                    measurements.note_unanswered(sent.elapsed());
                     break;
                 };
-                figures.note(&outcome, sent.elapsed());
+                measurements.note(&outcome, sent.elapsed());
             }
-            Ok::<_, ClusterError>(figures)
+            Ok::<_, ClusterError>(measurements)
         });
     }
-    let mut figures = Figures::new()?;
+    let mut measurements = Measurements::new()?;
     while let Some(ended) = clients.join_next().await {
         let of_one = ended.map_err(|error| ClusterError::new(ErrorCode::Internal, error.to_string()))??;
-        figures.add(&of_one);
+        measurements.add(&of_one);
     }
-    figures.elapsed = began.elapsed();
-    Ok(figures)
+    measurements.elapsed = began.elapsed();
+    Ok(measurements)
 }
 
-/// A window as wide as there are clients: a new operation goes out when one is answered.
-async fn put_stream(client: &Client, args: &BenchArgs, maker: &Maker) -> Result<Figures, ClusterError> {
+/// Keeps one operation in flight for each client.
+async fn put_stream(client: &Client, args: &BenchArgs, generator: &NodeGenerator) -> Result<Measurements, ClusterError> {
     let session = client.session(None)?;
-    let figures = Arc::new(Mutex::new(Figures::new()?));
-    let noted = Arc::clone(&figures);
+    let measurements = Arc::new(Mutex::new(Measurements::new()?));
+    let noted = Arc::clone(&measurements);
     let began = Instant::now();
     let end = began + Duration::from_secs(args.seconds);
-    // The pipeline would queue many more, and write them when time is up.
+    // Otherwise the pipeline would queue many more, and write them after the deadline.
     let free = Arc::new(Semaphore::new(args.clients as usize));
     let freed = Arc::clone(&free);
     let on_completion = move |completion: Completion| {
         freed.add_permits(1);
-        let mut figures = noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut measurements = noted.lock().unwrap_or_else(PoisonError::into_inner);
         let late = Instant::now().saturating_duration_since(end);
         if late.is_zero() {
-            figures.note(&completion.outcome, completion.elapsed);
+            measurements.note(&completion.outcome, completion.elapsed);
         } else {
-            figures.note_unanswered(completion.elapsed.saturating_sub(late));
+            measurements.note_unanswered(completion.elapsed.saturating_sub(late));
         }
     };
     let options = PipelineOptions {
@@ -256,7 +254,7 @@ async fn put_stream(client: &Client, args: &BenchArgs, maker: &Maker) -> Result<
     };
     let mut pipeline = Pipeline::start(&session, options, on_completion);
     for number in 1.. {
-        let (operation, partition) = maker.create(session.client_id(), 0, number)?;
+        let (operation, partition) = generator.create(session.client_id(), 0, number)?;
         let job = Job::new(number, operation, Some(partition)).at(args.consistency.consistency.into());
         match timeout_at(end, free.acquire()).await {
             Ok(Ok(permit)) => permit.forget(),
@@ -266,13 +264,13 @@ async fn put_stream(client: &Client, args: &BenchArgs, maker: &Maker) -> Result<
     }
     let elapsed = began.elapsed();
     pipeline.finish().await?;
-    let mut total = Figures::new()?;
-    total.add(&figures.lock().unwrap_or_else(PoisonError::into_inner));
+    let mut total = Measurements::new()?;
+    total.add(&measurements.lock().unwrap_or_else(PoisonError::into_inner));
     total.elapsed = elapsed;
     Ok(total)
 }
 
-async fn nodes_to_read(client: &Client, maker: &Maker) -> Result<Vec<(String, PartitionId)>, ClusterError> {
+async fn nodes_to_read(client: &Client, generator: &NodeGenerator) -> Result<Vec<(String, PartitionId)>, ClusterError> {
     let session = client.session(None)?;
     let created = Arc::new(Mutex::new(Vec::with_capacity(READ_NODES)));
     let noted = Arc::clone(&created);
@@ -281,7 +279,7 @@ async fn nodes_to_read(client: &Client, maker: &Maker) -> Result<Vec<(String, Pa
         noted.lock().unwrap_or_else(PoisonError::into_inner).push(outcome);
     });
     for number in 1..=READ_NODES as u64 {
-        let (operation, partition) = maker.create(session.client_id(), 0, number)?;
+        let (operation, partition) = generator.create(session.client_id(), 0, number)?;
         pipeline.submit(Job::new(number, operation, Some(partition))).await?;
     }
     pipeline.finish().await?;
@@ -294,15 +292,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_hangs_at_the_end_is_an_error() {
-        let mut figures = Figures::new().unwrap();
-        figures.note_unanswered(TOO_LONG);
-        assert_eq!((figures.errors, figures.latencies.len()), (1, 0));
+    fn an_operation_that_hangs_at_the_deadline_is_an_error() {
+        let mut measurements = Measurements::new().unwrap();
+        measurements.note_unanswered(UNANSWERED_MAX);
+        assert_eq!((measurements.errors, measurements.latencies.len()), (1, 0));
     }
 
     #[test]
-    fn figures_of_all_clients_add_up() {
-        let (mut total, mut one) = (Figures::new().unwrap(), Figures::new().unwrap());
+    fn measurements_of_all_clients_add_up() {
+        let (mut total, mut one) = (Measurements::new().unwrap(), Measurements::new().unwrap());
         for milliseconds in 1..=100 {
             one.note(&Ok(()), Duration::from_millis(milliseconds));
         }

@@ -27,7 +27,7 @@ use rcgen::{
 use super::output;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
-/// A certificate is valid so long before it is made: other machines' clocks may be behind.
+/// Certificates are backdated by this much, since other machines' clocks may be behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
@@ -135,7 +135,7 @@ fn issue(params: CertificateParams, dir: &Path, stem: &str, days: u64) -> Result
     let trusted = Pem::read("authority's certificate", dir.join("ca.pem"))?;
     let trust = Trust::of(&trusted)?;
     let (path, key_path) = (dir.join(format!("{stem}.pem")), dir.join(format!("{stem}.key")));
-    // A renewal keeps the key: one file changes, and nobody can read half of a pair.
+    // A renewal keeps the key, so only one file changes and no reader sees a mismatched pair.
     let key = read_key(&key_path)?.map_or_else(KeyPair::generate, Ok).map_err(failed)?;
     let until = after(days).min(trust.validity.until);
     let issuer = Issuer::new(authority(&signing), signing);
@@ -158,7 +158,7 @@ fn after(days: u64) -> u64 {
     clock::time_of_day().as_secs() + days * DAY_SECONDS
 }
 
-/// With its times, and a serial number: the library's own would be the same after a renewal.
+/// Sets the validity period and a serial number. The library's default serial would repeat after a renewal.
 fn dated(mut params: CertificateParams, until: u64) -> Result<CertificateParams, ClusterError> {
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + clock::time_of_day() - CLOCK_SKEW;
@@ -179,7 +179,7 @@ fn read_key(path: &Path) -> Result<Option<KeyPair>, ClusterError> {
     })
 }
 
-/// Replaces a file in one step.
+/// Replaces a file atomically.
 fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), ClusterError> {
     let dir = path.parent().expect("it was joined to a directory");
     let replace = || -> io::Result<()> {

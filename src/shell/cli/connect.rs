@@ -1,4 +1,4 @@
-//! From flags and environment to a client.
+//! Builds a client from flags and the environment.
 
 use std::{env, path::PathBuf, time::Duration};
 
@@ -20,7 +20,7 @@ pub(super) async fn connect(args: ConnectArgs) -> Result<Client, ClusterError> {
     connect_with(args, ClientOptions::default()).await
 }
 
-/// A client for one write, under the name of the request that it repeats, where it does.
+/// A client for one write. A retry uses the ids of the original request.
 pub(super) async fn connect_to_write(
     args: ConnectArgs,
     request: &RequestArgs,
@@ -29,7 +29,7 @@ pub(super) async fn connect_to_write(
     connect_with(args, options).await
 }
 
-/// A client that does not wait long: for commands that tell how the cluster is.
+/// A client with a short timeout, for status commands.
 pub(super) async fn connect_briefly(args: ConnectArgs) -> Result<Client, ClusterError> {
     let options = ClientOptions { deadline: Duration::from_secs(3), ..ClientOptions::default() };
     connect_with(args, options).await
@@ -73,7 +73,7 @@ pub(super) fn tls(args: TlsArgs) -> Result<Option<TlsConfig>, ClusterError> {
     Ok(tls?)
 }
 
-/// Reads a CID before anything is asked of the cluster.
+/// Parses a CID, so that a bad one fails before any request.
 pub(super) fn cid(text: &str) -> Result<Cid, ClusterError> {
     text.parse()
         .map_err(|error| ClusterError::new(ErrorCode::MalformedCid, format!("{text:?} is no CID: {error}")))

@@ -20,7 +20,7 @@ use super::{
     properties,
 };
 
-/// Carries out one write and prints its receipt.
+/// Executes one write and prints its receipt.
 pub(super) async fn write(
     (connect, request): (ConnectArgs, RequestArgs),
     output: Output,
@@ -61,7 +61,7 @@ pub(super) async fn write(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Where an operation names entities.
+/// The entity references in an operation.
 fn names_in(operation: &mut v1::operation::Kind) -> Vec<(Kind, &mut String)> {
     use v1::operation::Kind as Of;
     match operation {
@@ -104,7 +104,7 @@ pub(super) async fn get(args: GetArgs, kind: Kind) -> Result<ExitCode, ClusterEr
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a node's block says beside its properties.
+/// A node's labels and property types.
 pub(super) async fn marks_of(
     client: &Client,
     entity: &v1::Entity,
@@ -230,7 +230,7 @@ fn read_from(args: &GetArgs) -> ReadFrom {
     ReadFrom { partition: partition(args.partition), ..freshness }
 }
 
-/// Why there is no such entity: perhaps the CID is that of one of its versions.
+/// The error for a missing entity. The CID may be that of one of its versions.
 async fn missing(client: &Client, kind: Kind, cid: &str, from: ReadFrom) -> ClusterError {
     let eventual = from.consistency == v1::Consistency::Eventual;
     let block = match client.block(cid, from).await {

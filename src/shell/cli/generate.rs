@@ -1,4 +1,4 @@
-//! `generate`: a made-up graph. The same arguments give the same bytes, on every machine and for ever.
+//! `generate`: a synthetic graph. The same arguments give the same bytes, on every machine and in every release.
 
 use std::{
     io::{self, BufWriter, Write},
@@ -54,7 +54,7 @@ fn letters(random: &mut ChaCha8Rng, bytes: usize) -> String {
     text
 }
 
-/// A number below `bound`. The product's upper half is as even as a graph needs.
+/// A number below `bound`, by multiply-shift. Its slight bias does not matter here.
 fn below(random: &mut ChaCha8Rng, bound: u64) -> u64 {
     ((u128::from(random.next_u64()) * u128::from(bound)) >> 64) as u64
 }

@@ -95,7 +95,7 @@ pub(super) async fn changes(args: ChangesArgs) -> Result<ExitCode, ClusterError>
                 writeln!(text, "{line}").expect("a string has room");
                 text
             });
-            // The cursor must not pass changes that nobody has read.
+            // The cursor must not advance past changes that were not written out.
             if let Err(error) = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
                 return output::whole(Err(error)).map(|()| ExitCode::SUCCESS);
             }

@@ -1,8 +1,7 @@
 //! The program `kotoba-cluster`, with one file for each command. It must hold nothing that an embedded node needs.
 //!
-//! Without a command it is a node; with one it is a client of a running cluster. Standard output is data,
-//! standard error is messages. It ends with 0 (done), 1 (failed), 2 (called wrongly) or 3 (the cluster cannot
-//! answer now).
+//! Without a command it runs a node; with one it is a client of a running cluster. Standard output is data, standard error is messages. It
+//! exits with 0 (success), 1 (failure), 2 (usage error) or 3 (the cluster is unavailable).
 #![forbid(unsafe_code)]
 
 mod archive;
@@ -73,7 +72,7 @@ pub fn run_as(version: &'static str, arguments: Vec<OsString>) -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return refuse_arguments(&error),
     };
-    match carry_out(arguments) {
+    match execute(arguments) {
         Ok(code) => code,
         Err(error) => {
             output::message(&output::visible(&error.report()));
@@ -82,9 +81,9 @@ pub fn run_as(version: &'static str, arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterError> {
+fn execute(Arguments { command, node }: Arguments) -> Result<ExitCode, ClusterError> {
     let failed = |error| ClusterError::new(ErrorCode::Internal, format!("cannot start the runtime: {error}"));
-    command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::say_when).map_err(failed)?;
+    command.as_ref().and_then(stopped::advice).map_or(Ok(()), stopped::install_signal_handler).map_err(failed)?;
     let (role, running): (_, Running) = match command {
         // They run a node to load further databases.
         Some(
@@ -107,7 +106,7 @@ fn carry_out(Arguments { command, node }: Arguments) -> Result<ExitCode, Cluster
     outcome
 }
 
-/// What the process is run as.
+/// Whether the process is a node or a client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Client,
@@ -118,9 +117,9 @@ enum Role {
 /// An idle thread keeps memory that others have freed, until it exits.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(250);
 
-/// One processor is left to the log and the state machines, which have threads of their own; without it, workers wake each
-/// other for nothing. A node without peers has less work for those, and its statements use all. A client's single worker is
-/// the main thread; a node's must be able to move away from a long statement.
+/// Builds the runtime. One CPU is left to the threads of the log and the state machines; otherwise workers wake each other needlessly. A
+/// node without peers has less work for those threads, so its statements use all CPUs. A client's single worker is the main thread; a
+/// node's must be able to move away from a long statement.
 fn runtime(role: Role) -> std::io::Result<tokio::runtime::Runtime> {
     let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
         - usize::from(role != Role::LoneNode);
@@ -136,8 +135,8 @@ fn runtime(role: Role) -> std::io::Result<tokio::runtime::Runtime> {
     builder.thread_keep_alive(THREAD_KEEP_ALIVE).enable_all().build()
 }
 
-/// What is under way. A box for each command: all of them in one future would be compiled three times, for each way
-/// in which the runtime can wait.
+/// A running command. Each is boxed, since one future of all commands would be compiled three times, once for each way in which the runtime
+/// can block.
 type Running = Pin<Box<dyn Future<Output = Result<ExitCode, ClusterError>>>>;
 
 fn dispatch(command: Command) -> Running {
@@ -172,7 +171,7 @@ fn dispatch(command: Command) -> Running {
     }
 }
 
-/// Help and version are answers; everything else is one sentence and exit status 2.
+/// Prints help or the version, or else a one-sentence error with exit status 2.
 fn refuse_arguments(error: &clap::Error) -> ExitCode {
     if matches!(
         error.kind(),
@@ -180,7 +179,7 @@ fn refuse_arguments(error: &clap::Error) -> ExitCode {
             | ErrorKind::DisplayVersion
             | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
     ) {
-        // Nobody is left to tell where the terminal is gone.
+        // The error cannot be reported if the terminal is gone.
         let _ = error.print();
         if !error.use_stderr() {
             return ExitCode::SUCCESS;

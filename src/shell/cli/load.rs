@@ -72,8 +72,8 @@ fn send(
     partitions: u32,
 ) -> Result<usize, ClusterError> {
     let checking = Progress::new("check", manifest.partitions.len() as u64);
-    let (one_more, runtime) = (|| checking.one_more(), Handle::current());
-    let backup = Backup::check(dir, manifest, &one_more)?;
+    let (increment, runtime) = (|| checking.increment(), Handle::current());
+    let backup = Backup::check(dir, manifest, &increment)?;
     let control = &Bytes::from(backup.control()?.encode());
     let begin = &v1::BeginLoadRequest {
         name,

@@ -12,7 +12,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::output;
 
-/// The target of what is said whatever `KOTOBA_LOG` is: that the node is ready, and why it ends.
+/// The log target that `KOTOBA_LOG` cannot filter out. It reports that the node is ready, and why it exits.
 const ALWAYS: &str = "kotoba_cluster";
 
 /// The form of a node's log.
@@ -27,7 +27,7 @@ pub(super) enum LogFormat {
 }
 
 impl LogFormat {
-    /// Where a program that embeds this has a log of its own, that one stays.
+    /// Installs the logger, unless an embedding program has its own.
     pub(super) fn begin(self) {
         let filter = EnvFilter::try_from_env("KOTOBA_LOG")
             .unwrap_or_else(|_| EnvFilter::new("info,fjall=warn,lsm_tree=warn"))

@@ -1,7 +1,7 @@
 //! `member list|add|drain|remove|promote|demote|repair`: the nodes of the cluster and their roles.
 //!
-//! The cluster decides at once and moves the partitions afterwards, by itself. The commands wait for that
-//! and show how far it is; one that is interrupted stops nothing, and repeated it goes on watching.
+//! The cluster commits a change at once and moves the partitions in the background. The commands wait for that and show the progress.
+//! Interrupting one cancels nothing, and repeating it resumes the wait.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -18,10 +18,10 @@ use super::{
     progress::Progress,
 };
 
-/// The pause between two looks at what is on its way.
-const LOOK: Duration = Duration::from_millis(250);
-/// Looks without progress before it is told who does not answer.
-const LOOKS_QUIET: u32 = 12;
+/// The interval at which progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Polls without progress before the unreachable nodes are reported.
+const STALLED_POLLS: u32 = 12;
 
 pub(super) async fn run(command: MemberCommand) -> Result<ExitCode, ClusterError> {
     match command {
@@ -79,7 +79,7 @@ async fn add(args: AddMemberArgs) -> Result<ExitCode, ClusterError> {
     let approve = async || client.announce(&args.node_id, &args.address, role).await.map(drop);
     let approving = async {
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             _ = approve().await;
         }
     };
@@ -125,7 +125,7 @@ async fn repair(args: MemberRoleArgs) -> Result<ExitCode, ClusterError> {
 }
 
 async fn finish(watch: &Watch<'_>, no_wait: bool, output: Output) -> Result<ExitCode, ClusterError> {
-    let member = if no_wait { watch.look().await?.0 } else { watch.until_done().await? };
+    let member = if no_wait { watch.poll().await?.0 } else { watch.until_done().await? };
     let gone = || json!({ "id": watch.node_id, "state": "removed" });
     output::print(output, &member.as_ref().map_or_else(gone, member_json), || match &member {
         Some(member) => table(std::slice::from_ref(member)),
@@ -134,50 +134,50 @@ async fn finish(watch: &Watch<'_>, no_wait: bool, output: Output) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-/// When a node has reached what its role asks for.
+/// The condition that ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Done {
-    /// It holds what it should, also where it is down.
+    /// The node has the replicas of its role, even if it is down.
     Holds,
-    /// It does, and answers.
+    /// The node has them, and is up.
     Answers,
 }
 
-/// A node on its way to what its role asks for.
+/// Waits for a node's role change to complete.
 struct Watch<'a> {
     client: &'a Client,
     node_id: &'a str,
-    /// What it does with partitions.
+    /// The verb of the progress bar.
     what: &'a str,
-    /// What to say while it has not come.
+    /// The message to show until the node has joined.
     expected: &'a str,
     done: Done,
 }
 
 impl Watch<'_> {
-    /// The node, and the others that do not answer.
-    async fn look(&self) -> Result<(Option<v1::Member>, Vec<String>), ClusterError> {
+    /// Returns the node, and the unreachable nodes.
+    async fn poll(&self) -> Result<(Option<v1::Member>, Vec<String>), ClusterError> {
         let members = self.client.members().await?.members;
-        let silent = members.iter().filter(|member| member.state == "unreachable");
-        let silent = silent.map(|member| format!("{} at {}", member.id, member.address)).collect();
-        Ok((members.into_iter().find(|member| member.id == self.node_id), silent))
+        let unreachable = members.iter().filter(|member| member.state == "unreachable");
+        let unreachable = unreachable.map(|member| format!("{} at {}", member.id, member.address)).collect();
+        Ok((members.into_iter().find(|member| member.id == self.node_id), unreachable))
     }
 
-    /// Returns when the node has reached it: `None` where it is no member by then.
+    /// Waits for the change. `None`: the node is no longer a member.
     async fn until_done(&self) -> Result<Option<v1::Member>, ClusterError> {
         let mut progress: Option<Progress> = None;
-        let (mut told, mut last, mut looks) = (String::new(), None, 0);
+        let (mut last_message, mut last, mut stalled_polls) = (String::new(), None, 0);
         loop {
-            let (member, silent) = self.look().await?;
+            let (member, unreachable) = self.poll().await?;
             let left = member.as_ref().map_or(0, |member| u64::from(member.to_receive + member.to_give));
             if let Some(progress) = &mut progress {
-                progress.leave(left);
+                progress.set_remaining(left);
             }
             let Some(member) = member else { return Ok(None) };
-            looks = if last == Some(left) { looks + 1 } else { 0 };
+            stalled_polls = if last == Some(left) { stalled_polls + 1 } else { 0 };
             last = Some(left);
             if member.state == "announced" {
-                tell(&mut told, self.expected);
+                print_once(&mut last_message, self.expected);
             } else if left == 0
                 && member.role() != v1::MemberRole::Leaving
                 && (self.done == Done::Holds || member.state == "up")
@@ -187,20 +187,20 @@ impl Watch<'_> {
                 progress.get_or_insert_with(|| {
                     Progress::new(format!("{} {} partitions", self.node_id, self.what), left)
                 });
-                if !silent.is_empty() && looks >= LOOKS_QUIET {
-                    tell(&mut told, &format!("unreachable nodes: {}", silent.join(", ")));
+                if !unreachable.is_empty() && stalled_polls >= STALLED_POLLS {
+                    print_once(&mut last_message, &format!("unreachable nodes: {}", unreachable.join(", ")));
                 }
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Says something once.
-fn tell(told: &mut String, what: &str) {
-    if told != what {
+/// Prints a message unless it repeats the last one.
+fn print_once(last_message: &mut String, what: &str) {
+    if last_message != what {
         output::message(what);
-        what.clone_into(told);
+        what.clone_into(last_message);
     }
 }
 
@@ -216,7 +216,7 @@ fn member_json(member: &v1::Member) -> Json {
         "learners": member.copies,
         "to_receive": member.to_receive,
         "to_give": member.to_give,
-        // What the first release called role, voters and learners.
+        // The first release's names for `voters` and `learners`.
         "votes": member.votes,
         "copies": member.copies,
     })

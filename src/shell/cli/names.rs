@@ -13,7 +13,7 @@ use super::connect::cid;
 /// Partitions that are asked at a time.
 const AT_ONCE: usize = 64;
 
-/// The CID that a text on the command line stands for.
+/// Resolves an argument to a CID.
 pub(super) async fn resolve(
     client: &Client,
     kind: Kind,

@@ -1,4 +1,4 @@
-//! `neighbors`: the edges of a node, from both sides where asked.
+//! `neighbors`: the edges of a node, in one or both directions.
 
 use std::process::ExitCode;
 

@@ -9,11 +9,11 @@ use super::args::Output;
 
 /// Writes a message to standard error.
 pub(super) fn message(line: &str) {
-    // Nobody is left to tell where standard error is closed.
+    // The error cannot be reported if standard error is closed.
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
-/// Writes to standard output, as far as somebody reads it.
+/// Writes to standard output, and ignores a closed pipe.
 pub(super) fn write(bytes: &[u8]) -> Result<(), ClusterError> {
     let mut stdout = io::stdout().lock();
     whole(stdout.write_all(bytes).and_then(|()| stdout.flush()))
@@ -24,7 +24,7 @@ pub(super) fn line(text: &str) -> Result<(), ClusterError> {
     write(format!("{text}\n").as_bytes())
 }
 
-/// A reader that has seen enough (`| head`) is no error.
+/// A closed pipe (`| head`) is not an error.
 pub(super) fn whole(result: io::Result<()>) -> Result<(), ClusterError> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -42,8 +42,7 @@ pub(super) fn print(output: Output, json: &Json, table: impl FnOnce() -> String)
     }
 }
 
-/// Columns as wide as their widest cell, two blanks apart; the last one is as wide as it happens to be.
-/// Control characters are shown by their escapes: what a graph holds must not steer the terminal.
+/// Aligns columns two spaces apart, without padding the last one. Control characters are escaped, so that data cannot control the terminal.
 pub(super) fn columns(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| visible(cell)).collect()).collect();
@@ -82,7 +81,7 @@ pub(super) fn visible(text: &str) -> String {
     shown
 }
 
-/// A row from anything that prints.
+/// Makes a row of displayable values.
 macro_rules! row {
     ($($cell:expr),* $(,)?) => { vec![$($cell.to_string()),*] };
 }
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_does_not_steer_the_terminal() {
+    fn control_characters_in_data_are_escaped() {
         assert_eq!(columns(&[row!["\u{1b}[31mred\r\n", "é\u{9b}"]]), "\\u{1b}[31mred\\r\\n  é\\u{9b}\n");
     }
 }

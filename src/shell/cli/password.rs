@@ -1,4 +1,4 @@
-//! Where passwords come from. Never from the command line, which others on the machine can read.
+//! Reads passwords. They never come from the command line, which other users of the machine can read.
 
 use std::{
     env, fs,
@@ -10,7 +10,7 @@ use console::Term;
 use kotoba_client::Credentials;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-/// Those of whoever runs the command, if a user is named.
+/// The caller's credentials, if a user is named.
 pub(super) fn credentials(
     user: Option<String>,
     file: Option<PathBuf>,
@@ -34,7 +34,7 @@ pub(super) fn credentials(
     Ok(Some(Credentials::new(user, password)))
 }
 
-/// The password that a user is to have.
+/// Reads a user's new password.
 pub(super) fn new(user: &str, file: Option<&Path>) -> Result<String, ClusterError> {
     if let Some(file) = file {
         return read(file);
@@ -61,7 +61,7 @@ fn ask(question: &str, instead: &str) -> Result<String, ClusterError> {
     first_line(terminal.write_str(question).and_then(|()| terminal.read_secure_line()), "the terminal")
 }
 
-/// Without what editors put around it.
+/// The first line, without what editors add around it.
 fn first_line(text: io::Result<String>, source: &str) -> Result<String, ClusterError> {
     let text = text.map_err(|error| {
         ClusterError::new(ErrorCode::File, format!("cannot read a password from {source}: {error}"))

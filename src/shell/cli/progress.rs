@@ -1,4 +1,4 @@
-//! A progress bar on a terminal, a line now and then elsewhere.
+//! Progress reports: a bar on a terminal, and occasional lines elsewhere.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -13,10 +13,10 @@ use super::output;
 
 /// Plain lines a run prints at most, beside the last.
 const PLAIN_LINES: u64 = 10;
-/// So many steps take a while, whatever they are.
-const MANY: u64 = 1000;
-/// What takes less says nothing.
-const A_WHILE: Duration = Duration::from_secs(2);
+/// A run with this many steps always reports its progress.
+const MANY_STEPS: u64 = 1000;
+/// A smaller run reports nothing before this time.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Counts towards a known total.
 #[derive(Debug)]
@@ -35,16 +35,16 @@ impl Progress {
         Self { what, total, done: AtomicU64::new(0), bar, began: Instant::now() }
     }
 
-    pub(super) fn one_more(&self) {
+    pub(super) fn increment(&self) {
         let done = self.done.fetch_add(1, Ordering::Relaxed) + 1;
         match &self.bar {
-            // The bar draws at its own pace; telling it each time would cost more than the operation.
-            Some(bar) if done.is_multiple_of(64) || self.total < MANY || done == self.total => {
+            // The bar redraws at its own rate. Updating it for each step would cost more than the step.
+            Some(bar) if done.is_multiple_of(64) || self.total < MANY_STEPS || done == self.total => {
                 bar.set_position(done);
             }
             Some(_) => {}
             None if done.is_multiple_of((self.total / PLAIN_LINES).max(1))
-                && (self.total >= MANY || self.began.elapsed() >= A_WHILE) =>
+                && (self.total >= MANY_STEPS || self.began.elapsed() >= REPORT_INTERVAL) =>
             {
                 output::message(&format!("{}: {done} of {}", self.what, self.total));
             }
@@ -52,8 +52,8 @@ impl Progress {
         }
     }
 
-    /// So many are left. There may be more than there were.
-    pub(super) fn leave(&mut self, left: u64) {
+    /// Sets the number of remaining steps, which may raise the total.
+    pub(super) fn set_remaining(&mut self, left: u64) {
         self.total = self.total.max(left);
         let done = self.total - left;
         let before = self.done.swap(done, Ordering::Relaxed);
@@ -86,27 +86,27 @@ impl Drop for Progress {
     }
 }
 
-/// Counts where nobody knows how many there will be: a line every two seconds.
+/// Counts without a known total, and prints a line every two seconds.
 #[derive(Debug)]
 pub(super) struct Count {
     what: &'static str,
     done: u64,
-    told: Instant,
+    reported_at: Instant,
 }
 
 impl Count {
     pub(super) fn new(what: &'static str) -> Self {
-        Self { what, done: 0, told: Instant::now() }
+        Self { what, done: 0, reported_at: Instant::now() }
     }
 
-    pub(super) fn one_more(&mut self) {
+    pub(super) fn increment(&mut self) {
         self.add(1);
     }
 
     pub(super) fn add(&mut self, more: usize) {
         self.done += more as u64;
-        if self.told.elapsed() >= A_WHILE {
-            self.told = Instant::now();
+        if self.reported_at.elapsed() >= REPORT_INTERVAL {
+            self.reported_at = Instant::now();
             output::message(&format!("{}: {} so far", self.what, self.done));
         }
     }

@@ -1,4 +1,4 @@
-//! `recover`: what is left of a cluster that lost a majority of its nodes for good.
+//! `recover`: salvages the data of a cluster that has permanently lost a majority of its nodes.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -24,14 +24,14 @@ pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
             }
             let progress = Progress::new("recover", plan.partitions.len() as u64);
             if consistent {
-                let left_out = plan.carry_out_consistent(&backup, || progress.one_more())?;
+                let left_out = plan.carry_out_consistent(&backup, || progress.increment())?;
                 drop(progress);
                 output::message(&format!(
                     "left out for consistency: {} versions, and {} log entries that were not applied",
                     left_out.versions, left_out.entries
                 ));
             } else {
-                plan.carry_out(&backup, || progress.one_more())?;
+                plan.carry_out(&backup, || progress.increment())?;
                 drop(progress);
             }
             output::line(&backup.display().to_string())?;
@@ -44,7 +44,7 @@ pub(super) fn run(command: RecoverCommand) -> Result<ExitCode, ClusterError> {
     }
 }
 
-/// The plan is data; what it says is also told in a few lines.
+/// Prints the plan on standard output, and a summary on standard error.
 fn plan(directories: &[PathBuf], database: Option<&str>) -> Result<ExitCode, ClusterError> {
     output::message("reading the logs and graphs of the data directories …");
     let (plan, others) = recover::plan(directories, database.unwrap_or(DEFAULT_NAME))?;

@@ -1,4 +1,4 @@
-//! `refused list|retry|forget`: writes that a node took for later and that their partitions then refused.
+//! `refused list|retry|forget`: queued writes that their partitions have refused.
 
 use std::process::ExitCode;
 
@@ -65,7 +65,7 @@ async fn settle(args: SettleArgs, again: bool) -> Result<ExitCode, ClusterError>
     };
     let numbers = match args.all {
         true => {
-            // Nobody knows whether those took effect: whoever wants them repeated has to name them.
+            // Those writes have unknown outcomes, so the user must name them to retry them.
             let in_doubt =
                 |write: &v1::RefusedWrite| write.error_code == ErrorCode::SessionExpired.to_string();
             let mut writes = all_of(&client, &address).await?;
@@ -78,7 +78,7 @@ async fn settle(args: SettleArgs, again: bool) -> Result<ExitCode, ClusterError>
     for number in numbers {
         match client.settle_refused(&address, number, again).await {
             Ok(()) => settled.push(number),
-            // Somebody else may have decided on it; the others are as good.
+            // Another client may have settled this write. The others still proceed.
             Err(error) if error.code() == ErrorCode::NotFound => _ = unknown.insert(error),
             Err(error) => return Err(error),
         }
@@ -110,7 +110,7 @@ async fn all_of(client: &Client, address: &str) -> Result<Vec<v1::RefusedWrite>,
     }
 }
 
-/// An operation under its name in the wire's messages.
+/// An operation as JSON, under its protobuf name.
 fn operation_json(operation: Option<v1::Operation>) -> Result<Json, ClusterError> {
     use v1::operation::Kind;
     let properties = properties::wire_to_json;

@@ -1,4 +1,4 @@
-//! What the process of a node does that was removed from its cluster. Starting it again would not help.
+//! What a node's process does after its removal from the cluster. A restart would not help.
 
 use std::{convert::Infallible, future::pending, net::SocketAddr};
 
@@ -28,7 +28,7 @@ pub(super) enum WhenRemoved {
     Fail,
 }
 
-/// Answers that the process lives, and to everything else that it is unavailable: clients then ask another node.
+/// Answers liveness probes, and reports unavailability for all other requests, so that clients try another node.
 pub(super) async fn wait(listen: SocketAddr, tls: Option<&TlsConfig>) -> Result<(), ClusterError> {
     let answer = service_fn(async |request: Request<_>| {
         let mut answer = Response::new(String::new());

@@ -53,8 +53,8 @@ pub(super) async fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     let inner = Settings { data_dir: staged, ..settings.clone() };
     let (node, Settings { node_id, data_dir, .. }) = (first_node(&inner), &settings);
     let progress = Progress::new("restore", Backup::steps(&manifest, repartitioning));
-    let one_more = || progress.one_more();
-    let backup = Backup::check(&args.backup, &manifest, &one_more)?;
+    let increment = || progress.increment();
+    let backup = Backup::check(&args.backup, &manifest, &increment)?;
     let (history, notice) = (backup.restore(node, repartitioning)?, backup.erasure_notice());
     drop(progress);
     notice.iter().for_each(|notice| output::message(notice));
@@ -75,7 +75,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<ExitCode, ClusterError> {
     }
     text.extend((!names.is_empty()).then(|| format!(", and {} further databases", names.len())));
     output::print(args.output.output, &summary, || text)?;
-    tell_how_to_start(&settings);
+    print_start_hint(&settings);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -162,7 +162,7 @@ pub(super) fn first_node(settings: &Settings) -> FirstNode<'_> {
     }
 }
 
-pub(super) fn tell_how_to_start(Settings { node_id, address, data_dir, peers, .. }: &Settings) {
+pub(super) fn print_start_hint(Settings { node_id, address, data_dir, peers, .. }: &Settings) {
     let (data_dir, all) =
         (data_dir.display(), Vec::from_iter([address].into_iter().chain(peers).cloned()).join(","));
     output::message(&format!(

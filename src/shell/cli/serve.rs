@@ -28,9 +28,9 @@ use super::{
     settings::Settings,
 };
 
-/// How often the node is looked at: it only ends by itself where it fails.
-const LOOK: Duration = Duration::from_millis(100);
-/// 128 + SIGHUP, as shells report it. Nobody has asked for such a stop, so a supervisor should start the program again.
+/// How often the node is checked for failure, the only reason for it to stop by itself.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// 128 + SIGHUP, as shells report it. Such a stop was not requested, so a supervisor should restart the program.
 const HANGUP_STATUS: u8 = 129;
 
 pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
@@ -38,7 +38,7 @@ pub(super) async fn run(settings: Settings) -> Result<ExitCode, ClusterError> {
     let tls = settings.tls.clone();
     log.begin();
     fs::raise_open_files_max();
-    // Listened for before the node starts: whoever sees the process can already stop it gracefully.
+    // The handlers are installed before the node starts, so that a graceful stop works from the beginning.
     let (signal, status) = (stop_signal()?, OnceLock::new());
     let mut stop = pin!(signal.map(|code| _ = status.set(code)).fuse());
     let stopped = || Ok(status.get().copied().unwrap_or(ExitCode::SUCCESS));
@@ -128,7 +128,7 @@ impl Settings {
     }
 }
 
-/// What a node tells somebody who starts it for a first try.
+/// The welcome message for a first-time user.
 struct Welcome {
     data_dir: PathBuf,
     is_encrypted: bool,
@@ -165,11 +165,11 @@ impl Welcome {
 
 async fn end_of(node: &RunningNode) {
     while !node.has_ended() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Ends at ctrl-c, at SIGTERM, or when the terminal is closed, with the status to exit with.
+/// Resolves to the exit status at ctrl-c, SIGTERM or SIGHUP.
 pub(super) fn stop_signal() -> Result<impl Future<Output = ExitCode>, ClusterError> {
     let listen = |kind| {
         signal(kind).map_err(|error| {
@@ -188,7 +188,7 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ExitCode>, ClusterErr
     })
 }
 
-/// Whether the process was started with `nohup`, where the system tells (`man 5 proc`). To listen would undo that.
+/// Whether the process was started with `nohup`, if the system reports that (`man 5 proc`). A handler would undo it.
 fn ignores_hangups() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored =

@@ -1,4 +1,4 @@
-//! What a node is started with: flags, then the environment, then a TOML file, then defaults.
+//! A node's settings: flags, then the environment, then a TOML file, then defaults.
 
 use std::{
     fmt::Display,
@@ -45,18 +45,18 @@ pub(super) struct Settings {
     pub(super) node_id: NodeId,
     /// It has the default id, as on a first try.
     pub(super) is_unnamed: bool,
-    /// As it was given: how others reach the node.
+    /// The advertised address, as it was given.
     pub(super) address: String,
     pub(super) listen: SocketAddr,
     pub(super) peers: Vec<String>,
     pub(super) data_dir: PathBuf,
-    /// `None` where nothing was said.
+    /// `None` if not set.
     pub(super) partitions: Option<u32>,
-    /// `None` where nothing was said.
+    /// `None` if not set.
     pub(super) replication_factor: Option<u32>,
     pub(super) tls: Option<TlsConfig>,
     pub(super) cluster_secret: Option<ClusterSecret>,
-    /// Empty where nothing was said.
+    /// Empty if not set.
     pub(super) zone: String,
     pub(super) tie_breaker: bool,
     /// `None`: off.
@@ -195,7 +195,7 @@ impl Settings {
         args: NodeArgs,
         environment: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, ClusterError> {
-        // A variable that is set to nothing is not set.
+        // An empty variable counts as unset.
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let path = |name: &str| variable(name).map(PathBuf::from);
         let file = match args.config.or_else(|| path("KOTOBA_CONFIG")) {
@@ -433,7 +433,7 @@ pub(super) fn choice<T: ValueEnum + Default>(
     })
 }
 
-/// An address for others. It is not resolved: this machine need not know the name, or not yet.
+/// Checks an advertised address. It is not resolved, since this machine may not know the name yet.
 fn reachable(flag: &str, address: Option<String>) -> Result<Option<String>, ClusterError> {
     let is_anywhere = |address: &str| address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
     match address {
@@ -447,7 +447,7 @@ fn reachable(flag: &str, address: Option<String>) -> Result<Option<String>, Clus
 }
 
 fn resolve(flag: &str, address: &str) -> Result<SocketAddr, ClusterError> {
-    // A failed look-up may pass, and supervisors do not restart after a usage error.
+    // A failed DNS lookup may be transient, and supervisors do not restart after a usage error.
     let code = if is_host_and_port(address) { ErrorCode::AddressInUse } else { ErrorCode::Usage };
     let wrong = |why: String| ClusterError::new(code, format!("{flag} {address:?} cannot be used: {why}"));
     address

@@ -24,7 +24,7 @@ use super::{
     serve::stop_signal,
 };
 
-/// What the nodes say beside their status, in their order.
+/// The nodes' further reports, in the order of the nodes.
 #[derive(Default)]
 struct Reports {
     projections: Vec<Option<ProjectionReport>>,
@@ -125,7 +125,7 @@ fn node_json((node, projection): (&v1::NodeStatus, Option<ProjectionReport>)) ->
         "fsyncs": node.fsyncs,
         "queued": node.queued,
         "refused": node.refused,
-        "feature_level": can_do(node),
+        "feature_level": supported_level(node),
         "projection": projection,
         "partitions": node.partitions.iter().map(partition).collect::<Vec<_>>(),
     })
@@ -144,12 +144,12 @@ fn table(status: &v1::StatusResponse, reports: &Reports) -> String {
     text
 }
 
-/// The same in so many lines: partitions that need attention first, then as many others as fit.
+/// The status in a limited number of lines: partitions that need attention first, then as many others as fit.
 fn fitting(status: &v1::StatusResponse, reports: &Reports, lines: usize) -> String {
     let mut text = summary(status, reports);
     text.extend(notes(&status.nodes));
     text.push('\n');
-    // Below what is there: a head, rows, and a line about the rest.
+    // Leaves room for a header and a line about the omitted rows.
     let room = lines.saturating_sub(text.lines().count() + 2).max(1);
     let mut partitions = by_partition(&status.nodes);
     partitions.sort_by_key(|(_, replicas)| !needs_attention(replicas));
@@ -167,7 +167,7 @@ fn fitting(status: &v1::StatusResponse, reports: &Reports, lines: usize) -> Stri
     text
 }
 
-/// What there is to say of the whole cluster and of each node.
+/// The summary of the cluster and of each node.
 fn summary(status: &v1::StatusResponse, reports: &Reports) -> String {
     let serving = match (status.serving, is_degraded(status)) {
         (true, false) => "serving",
@@ -193,12 +193,12 @@ fn summary(status: &v1::StatusResponse, reports: &Reports) -> String {
         let is_sick = node.state == "up" && HealthProblem::sickness_in(&node.warnings).is_some();
         let mut cells = row![node.id, node.address, if is_sick { "sick" } else { &node.state }];
         if node.state == "unreachable" {
-            // What it does is not known.
+            // The node's state is unknown.
             cells.extend(row!["-", "-", "-", "-", "-"]);
         } else {
             let leads = node.partitions.iter().filter(|row| row.role == "leader").count();
             let lag = node.partitions.iter().map(|row| row.lag).max().unwrap_or(0);
-            let level = can_do(node).map_or_else(|| "-".to_owned(), |level| level.to_string());
+            let level = supported_level(node).map_or_else(|| "-".to_owned(), |level| level.to_string());
             cells.extend(row![leads, node.partitions.len(), lag, node.fsyncs, level]);
         }
         rows.push(cells);
@@ -222,7 +222,7 @@ fn summary(status: &v1::StatusResponse, reports: &Reports) -> String {
     text
 }
 
-/// What statements run on, and why: a line for all nodes that are alike.
+/// The state of the projection, with one line for all nodes that agree.
 fn projection_lines(
     nodes: &[v1::NodeStatus],
     projections: &[Option<ProjectionReport>],
@@ -248,17 +248,17 @@ fn is_degraded(status: &v1::StatusResponse) -> bool {
     })
 }
 
-/// A feature level as a node tells it: one that says nothing means the first.
-fn level(told: u32) -> u32 {
-    told.max(FeatureLevel::FIRST.number())
+/// A node's reported feature level. A node that reports none has the first.
+fn level(reported: u32) -> u32 {
+    reported.max(FeatureLevel::FIRST.number())
 }
 
-/// The highest feature level a node can do, where it takes part in the cluster.
-fn can_do(node: &v1::NodeStatus) -> Option<u32> {
+/// The highest feature level that a node supports, if it takes part in the cluster.
+fn supported_level(node: &v1::NodeStatus) -> Option<u32> {
     node.meta.as_ref().map(|_| level(node.feature_level))
 }
 
-/// A partition and what each node says of its replica, in the nodes' order.
+/// A partition and each node's report of its replica, in the order of the nodes.
 type Partition<'a> = (u32, Vec<Option<&'a v1::PartitionStatus>>);
 
 fn by_partition(nodes: &[v1::NodeStatus]) -> Vec<Partition<'_>> {
@@ -271,7 +271,7 @@ fn by_partition(nodes: &[v1::NodeStatus]) -> Vec<Partition<'_>> {
     by_partition.into_iter().collect()
 }
 
-/// Nobody leads it, or a node that should tell of its replica does not, or has lost it.
+/// Whether a partition has no leader, or an expected replica is unreported or lost.
 fn needs_attention(replicas: &[Option<&v1::PartitionStatus>]) -> bool {
     let known = || replicas.iter().flatten();
     let wanted = known().map(|row| row.replicas.len()).max().unwrap_or(0);
@@ -280,7 +280,7 @@ fn needs_attention(replicas: &[Option<&v1::PartitionStatus>]) -> bool {
         || known().any(|row| row.role == "faulted")
 }
 
-/// One row per partition, one column per node: what it applied, and the digest's beginning.
+/// One row per partition and one column per node, with the applied index and a prefix of the digest.
 fn partition_rows(nodes: &[v1::NodeStatus], partitions: &[Partition<'_>]) -> Vec<Vec<String>> {
     let mut head = row!["partition", "leader", "term", "commit"];
     head.extend(nodes.iter().map(|node| format!("{} applied", node.id)));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_on_the_screen_is_what_needs_no_attention() {
+    fn healthy_partitions_are_omitted_first() {
         let partitions = |role: &dyn Fn(u32) -> &'static str| {
             (0..64).map(|partition| replica(partition, role(partition), 0)).collect()
         };

@@ -1,4 +1,4 @@
-//! A long command that is stopped says how to go on.
+//! Prints advice on how to continue when a long command is interrupted.
 
 use std::{io, sync::OnceLock, thread};
 
@@ -13,12 +13,12 @@ use super::{
 /// Replaces the advice that follows from the command line.
 static ADVICE: OnceLock<&str> = OnceLock::new();
 
-/// For a command that learns from its input that other advice holds.
+/// Overrides the advice, for a command whose input changes it.
 pub(super) fn advise(advice: &'static str) {
     ADVICE.get_or_init(|| advice);
 }
 
-/// What to say of a command that ends half way. Nothing where it is short, or sees to that itself.
+/// The advice for an interrupted command. `None` if the command is short, or handles signals itself.
 pub(super) fn advice(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Import(args) if !args.is_offline() => import::GO_ON,
@@ -37,10 +37,10 @@ pub(super) fn advice(command: &Command) -> Option<&'static str> {
     })
 }
 
-/// Ends the program at ctrl-c and SIGTERM, with the status that a shell shows for them. A thread of its own waits for them, because
-/// commands that read files do not let the runtime look.
+/// Exits at ctrl-c and SIGTERM, with the status that a shell shows for them. A dedicated thread waits for the signals, because commands
+/// that read files block the runtime.
 #[expect(clippy::disallowed_methods, reason = "these commands are safe to kill at any moment")]
-pub(super) fn say_when(advice: &'static str) -> io::Result<()> {
+pub(super) fn install_signal_handler(advice: &'static str) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let (mut interrupt, mut terminate) = {
         let _within = runtime.enter();

@@ -55,7 +55,7 @@ fn the_first_release_said_copies_for_replicas() {
 }
 
 #[test]
-fn what_is_wrong_is_one_sentence_with_the_code_of_usage() {
+fn invalid_settings_give_a_one_sentence_usage_error() {
     for (line, part) in [
         ("--node", "--node"),
         ("--node-id=a --bogus", "--bogus"),

@@ -1,4 +1,4 @@
-//! `user`: who may use the cluster.
+//! `user`: manages users and their roles.
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
@@ -176,7 +176,7 @@ async fn list(client: &Client, form: &OutputArgs) -> Result<(), ClusterError> {
     output::print(form.output, &json, || Vec::from_iter(users.iter().map(line)).join("\n"))
 }
 
-/// Says what the user has left, and fails where the command would do nothing although the user has the role's rights.
+/// Reports the user's remaining roles. Fails if nothing would change although the user has the role's rights.
 async fn revoke(RoleArgs { name, role, connect: to }: RoleArgs) -> Result<(), ClusterError> {
     let (scope, database) = (scope(&to), to.database_name().map(|name| name.to_ascii_lowercase()));
     let (client, database) = (connect(to).await?, database.as_deref());
@@ -200,7 +200,7 @@ async fn revoke(RoleArgs { name, role, connect: to }: RoleArgs) -> Result<(), Cl
 }
 
 async fn prepare(args: NewPasswordArgs) -> Result<(Client, Credentials), ClusterError> {
-    // Before there is a connection, which nobody would look after meanwhile.
+    // Prompts before connecting, since nothing would serve the connection meanwhile.
     let password = password::new(&args.name, args.new_password_file.as_deref())?;
     Ok((connect(args.connect).await?, Credentials::new(args.name, password)))
 }

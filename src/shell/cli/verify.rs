@@ -1,9 +1,8 @@
-//! `verify`: every member's state at one log position per partition, compared.
+//! `verify`: a consistency check that compares the digests of each partition's replicas at one log index.
 //!
-//! A marker goes through each partition's log; every member keeps its state at the marker's position, so
-//! what is compared is the same moment on all of them, also while the cluster takes writes. A replica that
-//! is out of service and a member that does not answer keep no others from being compared; the verdict
-//! names them, and is not "equal".
+//! A marker entry goes through each partition's log, and every member keeps its state at that index. So the comparison is exact even while
+//! the cluster takes writes. A faulted replica or an unreachable member does not keep the others from being compared, but the verdict names
+//! it and is not "equal".
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,10 +24,10 @@ use super::{args::VerifyArgs, connect::connect, databases, output, progress::Pro
 const POLL: Duration = Duration::from_millis(20);
 /// How long a member may take to apply the log up to the marker.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// When a marker is sent again, because a member had no state there; each time twice as late.
-const AGAIN: Duration = Duration::from_millis(250);
-/// How long a member that does not answer may be on its way back, where the cluster cannot reach it either.
-const ABSENCE: Duration = Duration::from_secs(3);
+/// The delay before a new marker, if a member had no state at the last one. It doubles each time.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The grace period for a member that neither this client nor the cluster can reach.
+const UNREACHABLE_GRACE: Duration = Duration::from_secs(3);
 /// How many times as long as the fastest member another may take for its digest.
 const SLOWDOWN_MAX: u32 = 4;
 const ROUNDS_PER_MESSAGE: u64 = 5;
@@ -87,7 +86,7 @@ pub(super) struct Verdict {
 #[derive(Debug, Default)]
 struct NotCompared(BTreeMap<(String, String), Vec<u32>>);
 
-/// Partitions named of each line about what was not compared.
+/// Partitions that are listed in each "not compared" line.
 const PARTITIONS_NAMED: usize = 8;
 
 impl NotCompared {
@@ -128,7 +127,7 @@ struct Difference {
     log_index: u64,
     /// The first row that is not the same everywhere; `None` where the digests differ and the rows do not.
     key: Option<Bytes>,
-    /// What each member says of that row, or of all.
+    /// Each member's value of that row, or its digest.
     members: BTreeMap<String, Option<String>>,
 }
 
@@ -138,7 +137,7 @@ impl Verdict {
         self.first_difference.is_none() && self.not_compared.0.is_empty()
     }
 
-    /// What to say where it is not equal.
+    /// The error, unless all are equal.
     fn error(&self) -> Option<ClusterError> {
         if let Some(difference) = &self.first_difference {
             let mut what =
@@ -191,7 +190,7 @@ impl Verdict {
     }
 }
 
-/// A member of a partition: the node's name and where to ask it.
+/// The members of a partition: each node's name and address.
 type Members = BTreeMap<String, String>;
 
 /// Compares all members of all partitions.
@@ -215,7 +214,7 @@ pub(super) async fn verify(client: &Client) -> Result<Verdict, ClusterError> {
         if verdict.first_difference.is_some() {
             break;
         }
-        progress.one_more();
+        progress.increment();
     }
     Ok(verdict)
 }
@@ -231,12 +230,12 @@ fn members_of(partition: PartitionId, cluster: &v1::ClusterConfig) -> Result<Mem
     row.into_iter().flat_map(|row| row.nodes.iter().chain(&row.learners)).map(address).collect()
 }
 
-/// Members that did not answer in time: nobody waits for them a second time.
+/// Members that have timed out, and are not waited for again.
 #[derive(Default)]
 struct Absent {
-    /// Those that nobody reaches, and why.
+    /// The unreachable ones, with the reasons.
     unreachable: BTreeMap<String, String>,
-    /// Those that were behind: they are asked, once.
+    /// The lagging ones, which get a single request without a wait.
     slow: BTreeSet<String>,
 }
 
@@ -248,27 +247,27 @@ struct Comparison<'a> {
     not_compared: &'a mut NotCompared,
 }
 
-/// What the members said: a digest, or why there is none.
+/// Each member's digest or error.
 type Digests = BTreeMap<String, Result<String, ClusterError>>;
 
 impl Comparison<'_> {
     async fn run(mut self, cluster: &v1::ClusterConfig) -> Result<Option<Difference>, ClusterError> {
         let (client, partition) = (self.client, self.partition);
         let mut members = members_of(partition, cluster)?;
-        let (until, mut pause) = (Instant::now() + APPLY_TIMEOUT, AGAIN);
-        let (log_index, told) = loop {
+        let (until, mut pause) = (Instant::now() + APPLY_TIMEOUT, RETRY_DELAY);
+        let (log_index, results) = loop {
             let log_index = client.start_verify(partition).await?;
-            let told = self.ask(log_index, &members).await;
-            if !told.values().any(has_no_state) || Instant::now() >= until {
-                break (log_index, told);
+            let results = self.request_digests(log_index, &members).await;
+            if !results.values().any(has_no_state) || Instant::now() >= until {
+                break (log_index, results);
             }
             sleep(pause).await;
             pause *= 2;
             members = members_of(partition, &client.refresh().await?)?;
         };
         let mut digests = BTreeMap::new();
-        for (id, told) in told {
-            match told {
+        for (id, result) in results {
+            match result {
                 Ok(digest) => _ = digests.insert(id, Some(digest)),
                 Err(error) => self.not_compared.note(&id, &error.what(), partition),
             }
@@ -286,14 +285,14 @@ impl Comparison<'_> {
                 difference.members = values;
             }
             Ok(None) => {}
-            // That they differ is known all the same.
+            // The difference is reported even without its row.
             Err(error) => output::message(&error.report()),
         }
         Ok(Some(difference))
     }
 
-    /// Asks all members at once: a state would expire while the others read theirs.
-    async fn ask(&mut self, log_index: u64, members: &Members) -> Digests {
+    /// Requests all digests concurrently, since a kept state would expire while the others are read.
+    async fn request_digests(&mut self, log_index: u64, members: &Members) -> Digests {
         let request = &DigestRequest {
             client: self.client,
             partition: self.partition,
@@ -302,47 +301,46 @@ impl Comparison<'_> {
             fastest: OnceLock::new(),
         };
         let absent = &*self.absent;
-        let asking = members.iter().map(|(id, address)| async move {
+        let requests = members.iter().map(|(id, address)| async move {
             match absent.unreachable.get(id) {
                 Some(reason) => {
-                    Err(Silence::Unreachable(ClusterError::new(ErrorCode::Unavailable, reason.clone())))
+                    Err(DigestError::Unreachable(ClusterError::new(ErrorCode::Unavailable, reason.clone())))
                 }
                 None if absent.slow.contains(id) => request.send(address, Duration::ZERO).await,
                 None => request.send(address, APPLY_TIMEOUT).await,
             }
         });
-        let (answers, mut told) = (join_all(Vec::from_iter(asking)).await, Digests::new());
+        let (answers, mut results) = (join_all(Vec::from_iter(requests)).await, Digests::new());
         for (id, answer) in members.keys().zip(answers) {
-            let digest = answer.map_err(|silence| match silence {
-                Silence::Unreachable(error) => {
+            let digest = answer.map_err(|failure| match failure {
+                DigestError::Unreachable(error) => {
                     self.absent.unreachable.insert(id.clone(), error.what());
                     error
                 }
-                Silence::Behind(error) => {
+                DigestError::Behind(error) => {
                     self.absent.slow.insert(id.clone());
                     error
                 }
-                Silence::Refused(error) => error,
+                DigestError::Refused(error) => error,
             });
-            told.insert(id.clone(), digest);
+            results.insert(id.clone(), digest);
         }
-        told
+        results
     }
 }
 
-/// Whether a member's replica is only about to begin, has gone meanwhile, or was sent a whole state from
-/// behind the marker: another marker finds the members as they are then.
-fn has_no_state(told: &Result<String, ClusterError>) -> bool {
-    told.as_ref().is_err_and(|error| error.code() == ErrorCode::NotFound)
+/// Whether a replica has not started yet, has been removed, or has skipped the marker by a snapshot. A new marker is needed then.
+fn has_no_state(result: &Result<String, ClusterError>) -> bool {
+    result.as_ref().is_err_and(|error| error.code() == ErrorCode::NotFound)
 }
 
-/// Why a member tells no digest.
-enum Silence {
-    /// Nobody reaches it.
+/// Why a member has returned no digest.
+enum DigestError {
+    /// The member is unreachable.
     Unreachable(ClusterError),
-    /// It did not get there in time.
+    /// The member did not apply the marker in time.
     Behind(ClusterError),
-    /// It said no.
+    /// The member returned an error.
     Refused(ClusterError),
 }
 
@@ -352,7 +350,7 @@ struct DigestRequest<'a> {
     partition: PartitionId,
     log_index: u64,
     began: Instant,
-    /// How long the first digest took. Only that tells how large the partition is.
+    /// How long the first digest took, which is the only measure of the partition's size.
     fastest: OnceLock<Duration>,
 }
 
@@ -360,7 +358,7 @@ impl DigestRequest<'_> {
     /// Returns when a member is unreachable, or much slower than the fastest.
     async fn timeout(&self, address: &str, apply_timeout: Duration) -> ClusterError {
         for round in 1_u64.. {
-            sleep(ABSENCE).await;
+            sleep(UNREACHABLE_GRACE).await;
             let elapsed = self.began.elapsed();
             if self.fastest.get().is_some_and(|fastest| elapsed > *fastest * SLOWDOWN_MAX + apply_timeout)
                 || is_unreachable(self.client, address).await
@@ -378,7 +376,7 @@ impl DigestRequest<'_> {
         ClusterError::new(ErrorCode::Unavailable, format!("node {address} did not answer in time"))
     }
 
-    async fn send(&self, address: &str, apply_timeout: Duration) -> Result<String, Silence> {
+    async fn send(&self, address: &str, apply_timeout: Duration) -> Result<String, DigestError> {
         let &Self { client, partition, log_index, began, .. } = self;
         loop {
             let answer = tokio::select! {
@@ -395,24 +393,24 @@ impl DigestRequest<'_> {
                     format!("node {address} has not applied the log of partition {} so far", partition.0)
                 }
                 Err(error) if error.code().exit_status() == ExitStatus::Unavailable => {
-                    if began.elapsed() >= ABSENCE && is_unreachable(client, address).await {
+                    if began.elapsed() >= UNREACHABLE_GRACE && is_unreachable(client, address).await {
                         let what = format!("a member is unreachable at {address}: {}", error.what());
-                        return Err(Silence::Unreachable(ClusterError::new(ErrorCode::Unavailable, what)));
+                        return Err(DigestError::Unreachable(ClusterError::new(ErrorCode::Unavailable, what)));
                     }
                     error.what()
                 }
-                Err(error) => return Err(Silence::Refused(error)),
+                Err(error) => return Err(DigestError::Refused(error)),
             };
             if began.elapsed() >= apply_timeout {
                 let what = format!("{} in time", last.trim_end_matches(" in time"));
-                return Err(Silence::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
+                return Err(DigestError::Behind(ClusterError::new(ErrorCode::Unavailable, what)));
             }
             sleep(POLL).await;
         }
     }
 }
 
-/// Whether the other members do not reach it either.
+/// Whether the cluster also reports the member as unreachable.
 async fn is_unreachable(client: &Client, address: &str) -> bool {
     let is_it = |node: &v1::NodeStatus| node.address == address && node.state == "unreachable";
     client.status_now().await.is_ok_and(|status| status.nodes.iter().any(is_it))
@@ -482,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_compared_is_not_equal() {
+    fn an_incomplete_comparison_is_not_equal() {
         let mut verdict = Verdict {
             partitions: 64,
             members: 3,

@@ -7,10 +7,10 @@ use kotoba_rpc::error::{ClusterError, ErrorCode};
 
 use super::{gzip, wrong};
 
-/// Bytes by which a format is told.
+/// Bytes that are read to detect a format.
 pub const HEAD_BYTES: u64 = 64 << 10;
 const TAR_MAGIC_AT: usize = 257;
-/// How files begin that are no text, or not only the data.
+/// The signatures of binary formats and archives.
 const OTHERS: [(&[u8], &str); 12] = [
     (gzip::MAGIC, "gzip within gzip: unpack it with gunzip"),
     (b"\xfd7zXZ", "xz: unpack it with unxz"),

@@ -14,12 +14,12 @@ use std::{fmt::Display, io};
 use kotoba_base::limits::IMPORT_LINE_BYTES_MAX;
 use kotoba_rpc::error::{ClusterError, ErrorCode};
 
-/// A file says something that cannot be.
+/// The error for a file with invalid contents.
 pub fn wrong(what: impl Into<String>) -> ClusterError {
     ClusterError::new(ErrorCode::MalformedValue, what)
 }
 
-/// Says where an error is.
+/// Adds a location to an error.
 pub fn at(place: impl Display) -> impl FnOnce(ClusterError) -> ClusterError {
     move |error| ClusterError::new(error.code(), format!("{place}: {}", error.what()))
 }

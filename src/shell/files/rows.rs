@@ -1,4 +1,4 @@
-//! The rows of a CSV file, cell by cell: what stands in quotes is taken as it is, all else without blanks around it.
+//! A CSV row reader. Quoted cells are taken verbatim, and others are trimmed.
 
 use std::{io::BufRead, ops::Range};
 
@@ -14,7 +14,7 @@ use super::{
     read_error, too_long, unreadable, wrong,
 };
 
-/// What may stand between cells. Of those that explain a header equally well the last one is taken.
+/// The candidate separators. The last one wins a tie.
 pub const SEPARATORS: [u8; 4] = *b"|\t;,";
 
 /// The type that a workbook stores with a cell.

@@ -150,7 +150,7 @@ impl Cluster {
         self.processes.get_mut(&id).unwrap()
     }
 
-    /// Does all that needs no time. Tasks run newest first, since no order is owed to them.
+    /// Runs all work that needs no time. Tasks run newest first, since the host promises them no order.
     pub(crate) fn settle(&mut self) {
         let ids: Vec<_> = self.processes.keys().copied().collect();
         while ids.iter().map(|&id| self.turn(id)).sum::<usize>() > 0 {}

@@ -1,4 +1,4 @@
-//! A cluster of scripted nodes that share one memory of outcomes, as a partition's replicas do.
+//! A cluster of scripted nodes that share one deduplication table, as a partition's replicas do.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,17 +22,17 @@ pub(crate) const LARGE: &str = "large";
 /// What a node does with one arrival of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
-    /// Carries it out, or finds it done, and answers.
+    /// Executes the request unless it is a duplicate, and answers.
     Answer,
-    /// Carries it out, then the answer gets lost with the connection.
+    /// Executes the request, and drops the connection before the answer.
     LoseAnswer,
-    /// Carries it out, and keeps the stream open without its answer.
+    /// Executes the request, and keeps the stream open without answering.
     WithholdAnswer,
-    /// Does nothing and says that the other node leads.
+    /// Redirects to the other node.
     Redirect,
-    /// Does nothing and says so.
+    /// Answers with a retryable error.
     NotNow,
-    /// Refuses it for good.
+    /// Answers with a permanent error.
     Refuse,
     /// Refuses this attempt without asking the partition.
     RefuseLocally(ErrorCode),
@@ -49,7 +49,7 @@ pub(crate) struct Arrival {
     pub(crate) acked_below: u64,
 }
 
-/// Decides by the node and how many times the request has arrived anywhere before.
+/// Chooses the action from the node and the request's earlier arrivals at any node.
 pub(crate) type Script = Box<dyn Fn(usize, &v1::ClientRequest, usize) -> Act + Send>;
 
 #[derive(Default)]
@@ -114,7 +114,7 @@ struct Node {
 }
 
 impl Node {
-    /// The answer, or nothing where it got lost.
+    /// Returns the answer, or `None` if it is lost.
     fn take(&self, request: &v1::ClientRequest) -> Option<v1::ClientResponse> {
         let mut memory = self.memory.lock().unwrap();
         let times = memory.times.entry(request.request_id).or_default();
@@ -168,7 +168,7 @@ impl Node {
     }
 }
 
-/// Calls that these nodes do not have, as `async_trait` writes them: it does not look into macros.
+/// Stubs for unused calls, in the expanded form of `async_trait`, which does not process macros.
 macro_rules! unused {
     ($($method:ident: $request:ident => $response:ident),* $(,)?) => {
         $(fn $method<'life0, 'async_trait>(

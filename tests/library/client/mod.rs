@@ -1,5 +1,5 @@
-//! The client against scripted nodes over real connections: it repeats what got lost with the ids it had,
-//! goes where it is told, and tells a refusal from an unknown outcome and both from no outcome.
+//! The client against scripted nodes over real connections. It retries with the same ids, follows redirects, and distinguishes refusals,
+//! unknown outcomes and unavailability.
 
 mod fake;
 mod tls;
@@ -35,7 +35,7 @@ const LONG: Duration = Duration::from_secs(20);
 const SHORT: Duration = Duration::from_millis(200);
 
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again_elsewhere_with_the_same_ids() {
+async fn a_lost_answer_is_retried_elsewhere_with_the_same_ids() {
     let lose_twice =
         |_: usize, _: &v1::ClientRequest, before| if before < 2 { Act::LoseAnswer } else { Act::Answer };
     let cluster = Cluster::start(2, Box::new(lose_twice)).await;
@@ -150,7 +150,7 @@ async fn a_write_that_is_in_flight_at_a_pipelines_deadline_is_unknown() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unavailable() {
+async fn an_unreachable_cluster_is_unavailable() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -184,7 +184,7 @@ async fn an_unknown_outcome_is_learnt_by_repeating_the_request() {
     assert!(cluster.memory().arrivals.iter().all(|arrival| arrival.acked_below <= 1), "1 is not answered");
 
     cluster.answer_from_now_on();
-    // As another process would: it knows the two ids only.
+    // Retries as another process would, with only the two ids.
     let options =
         ClientOptions { client_id: Some(client.client_id().to_owned()), ..ClientOptions::default() };
     let other = Client::connect(cluster.endpoints.clone(), options).await.unwrap();
@@ -212,7 +212,7 @@ async fn a_read_goes_on_to_the_next_node() {
 }
 
 #[tokio::test]
-async fn a_reader_does_without_the_stream_that_a_node_does_not_have() {
+async fn a_reader_falls_back_if_a_node_lacks_the_read_stream() {
     let cluster = Cluster::start(2, Box::new(|_, _, _| Act::Answer)).await;
     let reader = client(&cluster, LONG).await.reader();
     for _ in 0..3 {
@@ -232,8 +232,7 @@ fn collect(outcomes: &Outcomes) -> impl FnMut(kotoba_db_cluster::client::Complet
     }
 }
 
-/// At every arrival: what the client calls answered must have taken effect, and nothing may be in flight
-/// that is further than a window behind.
+/// Checks at every arrival that requests below the client's floor have taken effect, and that those in flight are within the window.
 fn check_floor(arrivals: &[Arrival], last_id: u64) {
     for arrival in arrivals {
         assert!(arrival.acked_below <= arrival.request_id, "{arrival:?} is called answered while it is sent");
@@ -248,7 +247,7 @@ fn check_floor(arrivals: &[Arrival], last_id: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pipeline_gets_every_write_through_broken_streams_once() {
     const WRITES: u64 = 20_000;
-    // A fixed pattern of trouble: lost answers break streams, leaders move, nodes are busy.
+    // A fixed pattern of faults: lost answers break streams, leaders move, nodes are busy.
     let trouble = |node: usize, request: &v1::ClientRequest, before: usize| match (request.request_id * 31
         + node as u64)
         % 997
@@ -308,7 +307,7 @@ async fn a_pipeline_that_stops_never_calls_the_refused_write_answered() {
 }
 
 #[tokio::test]
-async fn a_pipeline_gives_up_what_nobody_takes() {
+async fn a_pipeline_gives_up_writes_that_no_node_accepts() {
     let cluster = Cluster::start(2, Box::new(|_, _, _| Act::NotNow)).await;
     let client = client(&cluster, LONG).await;
     let outcomes = Outcomes::default();

@@ -1,4 +1,4 @@
-//! What a client says where the two sides do not accept each other: at once, and that nothing was sent.
+//! After a failed TLS handshake a client fails at once, and reports that nothing was sent.
 
 use std::{fs, path::Path};
 
@@ -56,7 +56,7 @@ async fn secure_cluster(authority: &Authority) -> Cluster {
     Cluster::start_secure(tls).await
 }
 
-/// What a write comes to.
+/// The outcome of a write.
 async fn write(cluster: &Cluster, tls: Option<TlsConfig>) -> Result<(), ErrorCode> {
     let options = ClientOptions { tls, deadline: LONG, ..ClientOptions::default() };
     let client = Client::connect(cluster.endpoints.clone(), options).await.unwrap();
@@ -67,7 +67,7 @@ async fn write(cluster: &Cluster, tls: Option<TlsConfig>) -> Result<(), ErrorCod
 }
 
 #[tokio::test]
-async fn sides_that_do_not_accept_each_other_say_so_at_once() {
+async fn a_failed_handshake_is_reported_at_once() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let cluster = secure_cluster(&ours).await;
     let dir = tempfile::tempdir().unwrap();

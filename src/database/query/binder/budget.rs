@@ -25,7 +25,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Counts work. The next [`Budget::check`] fails if it was too much.
+    /// Charges work. The next [`Budget::check`] fails if the budget is exceeded.
     pub(super) fn spend(&self, units: usize) {
         self.spent.update(|spent| spent.saturating_add(units));
     }

@@ -1,4 +1,4 @@
-//! Calls of procedures.
+//! Binds procedure calls.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Binder<'_> {
-    /// A call that is all there is: its columns are the result.
+    /// Binds a standalone call, whose columns are the result.
     pub(super) fn standalone_call(
         &mut self,
         call: &ProcedureCall,
@@ -121,7 +121,7 @@ impl Binder<'_> {
         Ok(wanted.iter().map(|(_, alias)| Arc::clone(&alias.text)).collect())
     }
 
-    /// Runs a procedure, and puts its columns at some places into slots.
+    /// Calls a procedure, and puts the columns at the given positions into slots.
     fn invoke(
         &mut self,
         call: &ProcedureCall,

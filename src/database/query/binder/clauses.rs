@@ -1,4 +1,4 @@
-//! One clause after the other.
+//! Binds a query clause by clause.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,7 +16,7 @@ use super::{
 };
 
 impl Binder<'_> {
-    /// Binds the clauses of one query, and says what its columns are.
+    /// Binds the clauses of one query, and returns its columns.
     pub(super) fn clauses(&mut self, clauses: &[Clause]) -> Result<Vec<Arc<str>>, Error> {
         let Some((last, rest)) = clauses.split_last() else { return Ok(Vec::new()) };
         if self.imports_by_with && !matches!(clauses[0].kind, ClauseKind::With(_)) {

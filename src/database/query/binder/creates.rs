@@ -1,4 +1,4 @@
-//! Patterns that are created.
+//! Binds the patterns of `CREATE` and `MERGE`.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Binder<'_> {
     }
 
     fn push_create(&mut self, create: Vec<Creation>) {
-        // Scripts have a thousand of them in a row.
+        // Consecutive `CREATE` clauses are merged, since scripts have thousands of them.
         match self.plan.last_mut() {
             Some(Operator::Create(before)) => before.extend(create),
             _ => self.plan.push(Operator::Create(create)),
@@ -61,7 +61,7 @@ impl Binder<'_> {
         let start = left;
         let mut segments = Vec::new();
         for (relationship, node) in &pattern.steps {
-            // Its name comes first: the node behind it cannot have the same.
+            // The relationship is declared first, so that the next node cannot reuse its name.
             let slot = self.created_relationship(relationship, purpose)?;
             let right = self.created_node(create, node, purpose, Some(slot))?;
             let (start, end) =

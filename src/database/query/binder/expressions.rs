@@ -1,4 +1,4 @@
-//! Expressions: names become slots, and types that cannot work are refused.
+//! Binds expressions: resolves names to slots, and checks types.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A list, or nothing that is known not to be one.
+    /// Binds an operand whose static type may be a list.
     pub(super) fn list_operand(&mut self, list: &Expression) -> Result<(Expr, Type), Error> {
         let (bound, kind) = self.expression(list)?;
         if kind.kind.meets(Kind::LIST) {
@@ -86,7 +86,7 @@ impl Binder<'_> {
         Err(Error::syntax("InvalidArgumentType", list.at, format!("Expected a list, not {}", kind.name())))
     }
 
-    /// Binds something in which a name has another meaning.
+    /// Binds with a local variable in scope, which shadows any other of that name.
     pub(super) fn with_local<T>(
         &mut self,
         name: &Name,
@@ -148,7 +148,7 @@ impl Binder<'_> {
                 })
             })
             .collect();
-        // What is named wins over `.*`, wherever that stands.
+        // Explicit entries override `.*`, whatever their order.
         let mut entries: Vec<_> = entries?;
         entries.sort_by_key(|entry| !matches!(entry, ProjectedEntry::All));
         Ok((Expr::MapProjection(base.into(), entries), Type::of(Kind::MAP)))
@@ -197,7 +197,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// Binds what is true or false. Here, and only here, it can be a pattern.
+    /// Binds a predicate. Only here can a pattern be an expression.
     pub(super) fn condition(&mut self, condition: &Expression) -> Result<Expr, Error> {
         let (bound, kind) = match &condition.kind {
             ExpressionKind::Pattern(pattern) => self.pattern_expression(pattern)?,
@@ -306,7 +306,7 @@ impl Binder<'_> {
             let message = format!("{}() does not take {}", function.name, first.name());
             return Err(Error::syntax("InvalidArgumentType", arguments[0].at, message));
         }
-        // What is at one end of a list, or turned around, is of the type that was in it.
+        // The first item, the last item and the reversal of a list keep its item type.
         let result = match (function.name, kinds.first()) {
             ("head" | "last", Some(list)) => list.item(),
             ("tail" | "reverse", Some(list)) => list.clone(),
@@ -334,7 +334,7 @@ fn float_constant(name: &str) -> Option<f64> {
     constants.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, number)| number)
 }
 
-/// Whether it is a function over many rows.
+/// Whether the function is an aggregate.
 pub(super) fn is_aggregate(expression: &Expression) -> bool {
     match &expression.kind {
         ExpressionKind::CountStar => true,

@@ -1,7 +1,6 @@
-//! Expressions behind an aggregation, where the rows are gone.
+//! Binds expressions after an aggregation, where the input rows are out of scope.
 //!
-//! They can use what the rows were grouped by, and aggregates. `RETURN a.x, a.x + count(b)` works, since `a.x` is the same
-//! for all rows of a group.
+//! They can use the grouping keys and aggregates. `RETURN a.x, a.x + count(b)` works, since `a.x` is the same for all rows of a group.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,33 +14,33 @@ use super::{
     Binder, Type,
     budget::VARIABLE_UNITS,
     expressions::is_aggregate,
-    patterns::{ambiguous, asks_graph, undefined},
+    patterns::{ambiguous, needs_operators, undefined},
     scope::{Scope, Variable},
     slots_read,
 };
 
-/// What there is behind an aggregation or DISTINCT.
+/// The scope after an aggregation or `DISTINCT`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Grouping {
-    /// The names before it, and the operators.
+    /// The scope and the plan before the aggregation.
     pub(super) before: Scope,
     pub(super) plan: Plan,
-    /// What the rows were grouped by, and where it lies now.
+    /// The grouping keys, each with its output variable.
     pub(super) keys: Vec<(Expr, Variable)>,
     pub(super) aggregates: Vec<(Aggregate, Variable)>,
-    /// Keys and aggregates with variables or subqueries of their own, as written: binder them twice gives different slots.
+    /// Keys and aggregates with variables or subqueries of their own, as written: binding them twice gives different slots.
     pub(super) written: Vec<(Expression, Variable)>,
-    /// Where new aggregates go. `None`: there can be no more, since ORDER BY and WHERE come too late.
+    /// The slot of the next aggregate. `None` in `ORDER BY` and `WHERE`, which cannot add aggregates.
     pub(super) next: Option<Slot>,
     /// Names of columns, which ORDER BY and WHERE can use.
     pub(super) aliases: BTreeMap<Arc<str>, Variable>,
-    /// Whether a longer expression can be a key. Not where an aggregate is near: the language refuses `a + b + count(*)`,
-    /// even if the rows were grouped by `a + b`.
+    /// Whether a compound expression can match a key. It cannot beside an aggregate: Cypher rejects `a + b + count(*)`, even if the rows
+    /// were grouped by `a + b`.
     pub(super) takes_long_keys: bool,
 }
 
 impl Grouping {
-    /// The variables that the rows were grouped by, and the columns: what a subquery behind it can see.
+    /// The variables that a later subquery can see: the grouping variables and the columns.
     pub(super) fn names(&self) -> impl Iterator<Item = (&Arc<str>, &Variable)> {
         let keys = self.before.names.iter().filter_map(|(name, before)| {
             let is_key = |(key, _): &&(Expr, Variable)| *key == Expr::Slot(before.slot);
@@ -66,7 +65,7 @@ impl Grouping {
 }
 
 fn defines_slots(expression: &Expression) -> bool {
-    asks_graph(expression)
+    needs_operators(expression)
         || expression.any(&|part| {
             matches!(
                 part.kind,
@@ -78,7 +77,7 @@ fn defines_slots(expression: &Expression) -> bool {
 }
 
 impl Binder<'_> {
-    /// Binds an expression behind an aggregation.
+    /// Binds an expression after an aggregation.
     pub(super) fn behind<T>(
         &mut self,
         grouping: &mut Grouping,
@@ -90,7 +89,7 @@ impl Binder<'_> {
         result
     }
 
-    /// Binds something as if it stood before the aggregation.
+    /// Binds in the scope before the aggregation.
     fn before<T>(
         &mut self,
         grouping: &mut Grouping,
@@ -109,7 +108,7 @@ impl Binder<'_> {
         result
     }
 
-    /// Binds what means something else behind an aggregation. `None`: its parts do.
+    /// Resolves an expression to a key, an alias or an aggregate. `None`: its operands have to be bound instead.
     pub(super) fn grouped(
         &mut self,
         grouping: &mut Grouping,
@@ -119,7 +118,7 @@ impl Binder<'_> {
         if is_aggregate(expression) {
             return self.aggregate(grouping, expression).map(Some);
         }
-        // Names that are in scope here belong to a comprehension around this. Those from outside of a subquery stay.
+        // Names in scope here belong to an enclosing comprehension. A subquery's imports stay visible too.
         if let ExpressionKind::Variable(name) = &expression.kind {
             let known = [&self.scope.names, &grouping.aliases, &self.scope.outer];
             if let Some(variable) = known.iter().find_map(|names| names.get(name)) {

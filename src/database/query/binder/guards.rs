@@ -3,7 +3,7 @@
 //! A guard that reads nothing of its pattern is checked before the match. Otherwise it would depend on the data whether a forbidden
 //! statement is refused.
 
-use super::{Binder, paths::all_variables, patterns::asks_graph};
+use super::{Binder, paths::all_variables, patterns::needs_operators};
 use crate::{
     Error,
     eval::function,
@@ -39,7 +39,7 @@ fn is_validation(part: &Expression) -> bool {
 /// Whether a condition has the same value for all matches of a pattern with these variables.
 fn is_independent(condition: &Expression, variables: &[Name]) -> bool {
     let is_own = |name: &str| variables.iter().any(|own| *own.text == *name);
-    !asks_graph(condition)
+    !needs_operators(condition)
         && !condition.any(&|part| match &part.kind {
             ExpressionKind::Variable(name) => is_own(name),
             ExpressionKind::MapProjection { variable, items } => {

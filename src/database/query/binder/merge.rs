@@ -1,4 +1,4 @@
-//! MERGE: a pattern that is found or created.
+//! Binds `MERGE`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,7 +68,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What is created must have the values that were looked for, so `rand()` is called once for each row.
+    /// The created pattern must have the values that were matched, so `rand()` is called once for each row.
     fn store_volatile_values(&mut self, create: &mut [Creation]) {
         for creation in create {
             if let Creation::Node { properties, .. } | Creation::Relationship { properties, .. } = creation

@@ -1,7 +1,7 @@
-//! From a tree to a plan: finds out what names mean, and refuses what cannot work.
+//! Semantic analysis: resolves names, checks types, and turns a syntax tree into a logical plan.
 //!
-//! Expressions become [`Expr`], which never waits. Where one asks the graph (a pattern as a condition, a subquery), an
-//! operator that fills a slot goes before, for a whole batch of rows at a time, and the expression reads the slot.
+//! Expressions become [`Expr`], whose evaluation is synchronous. If one reads the graph (a pattern predicate, a subquery), an earlier
+//! operator computes that value into a slot, for a whole batch of rows at a time, and the expression reads the slot.
 
 mod branches;
 mod budget;
@@ -54,16 +54,16 @@ use crate::{
     users::{Operand, Privilege, UserCommand},
 };
 
-/// Running a plan inside another takes the stack of so many levels of an expression.
+/// A nested plan uses as much stack as this many levels of an expression.
 const SUBQUERY_LEVELS: usize = 4;
 
-/// What a statement means.
+/// A statement after semantic analysis.
 #[derive(Debug, Default)]
 pub(crate) struct BoundStatement {
-    /// What it does, before the graph's indexes are known.
+    /// The logical plan, which does not depend on the graph's indexes.
     pub(crate) plan: Plan,
     pub(crate) columns: Vec<Arc<str>>,
-    /// The parameters that it cannot do without.
+    /// The required parameters.
     pub(crate) parameters: BTreeSet<Arc<str>>,
     /// The properties that it names.
     pub(crate) properties: Vec<Arc<str>>,
@@ -75,15 +75,15 @@ pub(crate) struct BoundStatement {
     pub(crate) effect: Effect,
     pub(crate) erases: bool,
     pub(crate) privilege: Privilege,
-    /// What it does in place of a plan.
+    /// A user command, which runs instead of a plan.
     pub(crate) user_command: Option<UserCommand<Operand>>,
     pub(crate) database_command: Option<DatabaseCommand<Operand>>,
-    /// The moment whose graph it reads.
+    /// The point in time of `AS OF`.
     pub(crate) as_of: Option<Expr>,
     pub(crate) benefit: Benefit,
     /// Slots of its widest row.
     pub(crate) width: usize,
-    /// About the units of a meter that planning it takes.
+    /// The approximate cost of planning, in the units of a meter.
     pub(crate) planning_work: usize,
     /// How deep planning and running it recurse.
     pub(crate) levels: usize,
@@ -91,15 +91,15 @@ pub(crate) struct BoundStatement {
 
 pub(crate) fn bind(statement: &Statement, procedures: &Procedures) -> Result<BoundStatement, Error> {
     let bound = bind_body(statement, procedures)?;
-    let Some(moment) = &statement.as_of else { return Ok(bound) };
-    let refuse = |message: &str| Err(Error::syntax("InvalidClauseComposition", moment.at, message));
+    let Some(point_in_time) = &statement.as_of else { return Ok(bound) };
+    let refuse = |message: &str| Err(Error::syntax("InvalidClauseComposition", point_in_time.at, message));
     let is_branch = matches!(bound.database_command, Some(DatabaseCommand::Create { source: Some(_), .. }));
     if (bound.writes || bound.user_command.is_some() || bound.database_command.is_some()) && !is_branch {
         return refuse("A statement with AS OF only reads: db.revert() brings earlier contents back");
     }
     let (budget, usage) = (Budget::default(), Usage::default());
     let mut binder = Binder::new(procedures, &budget, &usage, Scope::default());
-    let (as_of, _) = binder.expression(moment)?;
+    let (as_of, _) = binder.expression(point_in_time)?;
     if !binder.plan.is_empty() {
         return refuse("The moment of AS OF cannot read the graph: pass it as a parameter");
     }
@@ -253,11 +253,11 @@ struct Binder<'a> {
     first_names: Names,
     scope: Scope,
     plan: Plan,
-    /// Set behind an aggregation, where only what it left can be read.
+    /// Set after an aggregation, where only keys and aggregates can be read.
     grouping: Option<Grouping>,
     /// Whether this is a subquery in an expression, which only reads.
     only_reads: bool,
-    /// Whether this is the argument of a function over many rows.
+    /// Whether this is the argument of an aggregate.
     in_aggregate: bool,
     /// Whether this is a `CALL { }` without a list of variables, which sees only those that a leading WITH imports.
     imports_by_with: bool,
@@ -283,7 +283,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// One for a subquery.
+    /// A binder for a subquery.
     fn inner(&self, scope: Scope) -> Self {
         // Copies of scopes inside one another are alive at the same time.
         self.budget.spend(

@@ -1,4 +1,4 @@
-//! Operators and access to parts, with the types that they take.
+//! Binds and type-checks operators and property access.
 
 use std::sync::Arc;
 
@@ -128,7 +128,7 @@ impl Binder<'_> {
             return Ok((Expr::Property(bound.into(), Arc::clone(name)), Type::ANY));
         }
         let message = format!("There is no .{name} in {}", kind.name());
-        // A path is a matter of the statement alone; what else it is, the language takes for a matter of values.
+        // Cypher reports a syntax error for a path, and a type error for any other type.
         let code = if kind.kind == Kind::PATH { Error::SYNTAX } else { Error::TYPE };
         Err(Error::compile(code, "InvalidArgumentType", inner.at, message))
     }
@@ -145,7 +145,7 @@ impl Binder<'_> {
     }
 }
 
-/// What an operator gives. `None`: it does not go with these types.
+/// An operator's result type. `None`: it does not accept these types.
 fn arithmetic_type(operator: Arithmetic, left: &Type, right: &Type) -> Option<Type> {
     let (number, other) = (Kind::NUMBER, Kind::NUMBER.or(Kind::OTHER));
     let both = |kind: Kind| left.kind.meets(kind) && right.kind.meets(kind);

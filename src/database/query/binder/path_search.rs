@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     Binder, Type,
     paths::{all_variables, variables},
-    patterns::{asks_graph, conjuncts},
+    patterns::{needs_operators, conjuncts},
 };
 use crate::{
     Error,
@@ -32,7 +32,7 @@ impl Binder<'_> {
         let is_unbounded =
             pattern.steps.iter().any(|(step, _)| step.length.is_some_and(|length| length.max.is_none()));
         let prunes = |condition: &&Expression| {
-            (pattern.is_quantified() || asks_graph(condition)) && for_part(condition, pattern).is_some()
+            (pattern.is_quantified() || needs_operators(condition)) && for_part(condition, pattern).is_some()
         };
         is_unbounded
             && pattern.shortest.is_none()
@@ -40,7 +40,7 @@ impl Binder<'_> {
             && self.is_anchored(&pattern.start, conditions)
     }
 
-    /// The conditions hold before the selection. Returns false, and binds nothing, if the pattern is no such search or has a mistake.
+    /// The conditions hold before the selection. Returns false, and binds nothing, if the pattern is no such search or is invalid.
     pub(super) fn try_path_search(
         &mut self,
         pattern: &Pattern,

@@ -1,4 +1,4 @@
-//! Patterns that are looked for.
+//! Binds the patterns of `MATCH` and of pattern predicates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,15 +24,15 @@ use super::{
     slots_read,
 };
 
-/// What a pattern can mean by a name that it is the first to use.
+/// Whether a pattern may introduce variables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NewNames {
     Allowed,
-    /// The pattern is a condition: it says something of what is known.
+    /// A pattern predicate may use only bound variables.
     Refused,
 }
 
-/// A pattern while it is put together.
+/// A pattern under construction.
 #[derive(Default)]
 struct Builder<'p> {
     pattern: Pattern,
@@ -40,7 +40,7 @@ struct Builder<'p> {
     places: BTreeMap<Slot, usize>,
     /// Relationships that this clause has named.
     relationships: BTreeSet<&'p str>,
-    /// Properties come after all names are known: they may use any.
+    /// Properties are bound after all names, since they may use any of them.
     nodes: Vec<(usize, &'p Expression)>,
     edges: Vec<(usize, &'p Expression)>,
     conditions: Vec<&'p Expression>,
@@ -192,7 +192,7 @@ impl Binder<'_> {
         else {
             return Ok(None);
         };
-        if asks_graph(list) {
+        if needs_operators(list) {
             return Ok(None);
         }
         let (list, items) = self.list_operand(list)?;
@@ -359,7 +359,7 @@ impl Binder<'_> {
     }
 }
 
-/// The map of a pattern that is looked for.
+/// The entries of a matched pattern's property map.
 fn entries(map: &Expression) -> Result<&[(Arc<str>, Expression)], Error> {
     let ExpressionKind::Map(entries) = &map.kind else {
         let message = "A parameter cannot be all properties of a pattern: write {name: $name}";
@@ -383,7 +383,7 @@ fn add_condition(
     pattern.subqueries.push(SubqueryCondition { plan, reads, step });
 }
 
-/// What must all hold for a condition to hold.
+/// Splits a condition at its `AND`s.
 pub(super) fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expression>) {
     match &condition.kind {
         ExpressionKind::And(items) => items.iter().for_each(|item| conjuncts(item, found)),
@@ -391,8 +391,8 @@ pub(super) fn conjuncts<'p>(condition: &'p Expression, found: &mut Vec<&'p Expre
     }
 }
 
-/// Whether operators must go before it.
-pub(super) fn asks_graph(expression: &Expression) -> bool {
+/// Whether an expression needs earlier operators that read the graph for it.
+pub(super) fn needs_operators(expression: &Expression) -> bool {
     let calls_id =
         |part: &Expression| matches!(&part.kind, ExpressionKind::Function { name, .. } if is_id(name));
     reads_graph(expression) || expression.any(&calls_id)
@@ -409,7 +409,7 @@ pub(super) fn reads_graph(expression: &Expression) -> bool {
     })
 }
 
-/// `startNode()` and `endNode()`: a relationship only knows the names of its nodes.
+/// `startNode()` and `endNode()` read the graph, since a relationship has only the ids of its nodes.
 pub(super) fn is_endpoint(function: &str) -> bool {
     function.eq_ignore_ascii_case("startNode") || function.eq_ignore_ascii_case("endNode")
 }
@@ -418,7 +418,7 @@ pub(super) fn undefined(name: &str, at: usize) -> Error {
     Error::syntax("UndefinedVariable", at, format!("Variable {name} is not defined here"))
 }
 
-/// A variable behind an aggregation that may have had other values in other rows.
+/// The error for a variable that is used after an aggregation and is not a grouping key.
 pub(super) fn ambiguous(name: &str, at: usize) -> Error {
     let message = format!("{name} may differ within a group: make it an item of its own, in a WITH before");
     Error::syntax("AmbiguousAggregationExpression", at, message)

@@ -16,7 +16,7 @@ fn of_operator(operator: &Operator) -> Privilege {
     let own = match operator {
         Operator::Procedure { procedure, .. } => procedure.privilege(),
         _ if operator.writes() => Privilege::Write,
-        // It only works on the rows of others.
+        // It only transforms the rows of other operators.
         _ if operator.is_relational() => Privilege::OwnAccount,
         _ => Privilege::Read,
     };

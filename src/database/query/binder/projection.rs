@@ -1,7 +1,7 @@
-//! WITH and RETURN: new rows from old ones.
+//! Binds the projections of `WITH` and `RETURN`.
 //!
-//! ORDER BY and WHERE may read the old names and the new ones. So the new values first join the old row, and the row is cut
-//! down last. Behind an aggregation or DISTINCT the old row is gone; [`Grouping`] says what can still be read.
+//! `ORDER BY` and `WHERE` may read both the old and the new names. So the new values are appended to the input row, which is narrowed last.
+//! After an aggregation or `DISTINCT` the input row is gone; [`Grouping`] has what can still be read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,11 +20,11 @@ use super::{
     budget::{EXPRESSION_UNITS, VARIABLE_UNITS},
     expressions::is_aggregate,
     grouping::Grouping,
-    patterns::asks_graph,
+    patterns::needs_operators,
     scope::{Scope, Variable},
 };
 
-/// A column: its name, and the expression for it, if it is not just a variable that `*` took along.
+/// A column's name and expression. A variable that `*` passes on has no expression.
 struct Item<'p> {
     name: Arc<str>,
     expression: Option<&'p Expression>,
@@ -126,13 +126,13 @@ impl Binder<'_> {
         }
     }
 
-    /// Neither groups nor drops rows.
+    /// Binds a projection without aggregation or `DISTINCT`.
     fn plain(&mut self, projection: &Projection, items: &[Item<'_>]) -> Result<Vec<Variable>, Error> {
         let bound = items.iter().map(|item| self.item(item)).collect::<Result<Vec<_>, _>>()?;
         let mut values = Vec::new();
         let mut added = Vec::new();
         for (expr, kind) in bound {
-            // A variable is there already.
+            // A variable already has a slot.
             let slot = if let Expr::Slot(slot) = expr { slot } else { self.scope.slot() };
             if !matches!(expr, Expr::Slot(_)) {
                 added.push((slot, expr));
@@ -149,7 +149,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// Drops rows that are equal to one before.
+    /// Binds a projection with `DISTINCT`.
     fn distinct(&mut self, projection: &Projection, items: &[Item<'_>]) -> Result<Vec<Variable>, Error> {
         let keep = self.scope.keep;
         let mut grouping = Grouping::default();
@@ -170,7 +170,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// Groups rows.
+    /// Binds a projection with aggregates.
     fn aggregated(&mut self, projection: &Projection, items: &[Item<'_>]) -> Result<Vec<Variable>, Error> {
         let keep = self.scope.keep;
         let mut grouping = Grouping::default();
@@ -185,7 +185,7 @@ impl Binder<'_> {
         grouping.next = Some(first);
         let aggregates: usize = items.iter().filter_map(|item| item.expression).map(count_aggregates).sum();
         self.leave(&mut grouping, first + aggregates);
-        // What aggregates need is found before them, what is built from them behind.
+        // The arguments of aggregates are computed before the aggregation, and expressions over their results after it.
         grouping.plan = std::mem::take(&mut self.plan);
         let mut groups =
             grouping.keys.iter().map(|(_, variable)| variable.clone()).collect::<Vec<_>>().into_iter();
@@ -228,7 +228,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// Leaves the rows before a grouping behind: from now on slots below `width` are taken, and no name is known.
+    /// Begins the scope after a grouping: it has no names, and the slots below `width` are taken.
     fn leave(&mut self, grouping: &mut Grouping, width: usize) {
         let behind = Scope {
             names: BTreeMap::new(),
@@ -283,11 +283,11 @@ impl Binder<'_> {
         Ok(SortKey { value, is_descending: item.is_descending })
     }
 
-    /// How many rows SKIP or LIMIT means: the same for all rows.
+    /// Binds the count of `SKIP` or `LIMIT`, which must not depend on the row.
     pub(super) fn count(&mut self, count: Option<&Expression>, clause: &str) -> Result<Option<Expr>, Error> {
         let Some(count) = count else { return Ok(None) };
         let is_constant =
-            !asks_graph(count) && !count.any(&|part| matches!(part.kind, ExpressionKind::Variable(_)));
+            !needs_operators(count) && !count.any(&|part| matches!(part.kind, ExpressionKind::Variable(_)));
         if !is_constant {
             let message =
                 format!("{clause} takes a number or a parameter, nothing that differs from row to row");

@@ -1,4 +1,4 @@
-//! Which names there are, where their values lie, and what they can be.
+//! Scopes: the variables, with their slots and static types.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,11 @@ use super::super::{
     value::Value,
 };
 
-/// What an expression can be.
+/// The static type of an expression.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Type {
     pub(crate) kind: Kind,
-    /// What the items of a list can be, where that is known.
+    /// The item type of a list, if it is known.
     items: Option<Arc<Type>>,
 }
 
@@ -33,7 +33,7 @@ impl Type {
         Self { kind: Kind::LIST, items: (levels < LEVELS_MAX).then(|| Arc::new(items)) }
     }
 
-    /// What can be either.
+    /// The union of two types.
     pub(crate) fn or(self, other: &Self) -> Self {
         if self == *other {
             return self;
@@ -41,7 +41,7 @@ impl Type {
         Self::of(self.kind.or(other.kind))
     }
 
-    /// What its items can be.
+    /// The item type.
     pub(crate) fn item(&self) -> Self {
         match &self.items {
             Some(items) if self.kind == Kind::LIST => Self::clone(items),
@@ -83,7 +83,7 @@ pub(crate) struct Scope {
     /// Of a subquery: names from outside, which a projection does not drop, and the slots that they lie in.
     pub(crate) outer: BTreeMap<Arc<str>, Variable>,
     pub(crate) keep: usize,
-    /// Names that an aggregation has left without a value. A pattern behind it must not take them for new ones.
+    /// Names that an aggregation has dropped. A later pattern must not declare them again.
     pub(crate) hidden: BTreeSet<Arc<str>>,
     pub(crate) slot_names: Names,
 }
@@ -102,7 +102,7 @@ impl Scope {
         slot
     }
 
-    /// What a subquery begins with that sees all names.
+    /// The initial scope of a subquery that imports all variables.
     pub(crate) fn inner(&self) -> Self {
         Self { outer: self.names.clone(), keep: self.width, ..self.fork() }
     }

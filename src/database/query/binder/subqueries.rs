@@ -1,4 +1,4 @@
-//! Expressions that ask the graph. Operators before them do, for all rows of a batch at once.
+//! Binds expressions that read the graph. Earlier operators compute their values, for a whole batch at once.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{
 };
 
 impl Binder<'_> {
-    /// One for a subquery in an expression.
+    /// A binder for a subquery expression.
     fn reader(&self) -> Self {
         let mut scope = self.scope.clone();
         if let Some(grouping) = &self.grouping {
@@ -124,7 +124,7 @@ impl Binder<'_> {
         unless_null(list, Expr::Slot(slot))
     }
 
-    /// What a name means in an expression.
+    /// Resolves a variable.
     pub(super) fn variable(&self, name: &str, at: usize) -> Result<&Variable, Error> {
         self.scope.names.get(name).ok_or_else(|| undefined(name, at))
     }

@@ -1,4 +1,4 @@
-//! Functions over many rows.
+//! Aggregate functions.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -25,7 +25,7 @@ pub(crate) enum AggregateKind {
     Max,
     Collect,
     StandardDeviation,
-    /// Of all there are, not of a sample.
+    /// The population standard deviation.
     StandardDeviationP,
     PercentileContinuous,
     PercentileDiscrete,
@@ -41,7 +41,7 @@ pub(crate) struct Aggregate {
 }
 
 impl Aggregate {
-    /// Whether it follows from a few figures of each portion of the rows.
+    /// Whether it can be computed from partial aggregates.
     pub(crate) fn has_parts(&self) -> bool {
         use AggregateKind::{Average, Count, CountRows, Max, Min, Sum};
         !self.is_distinct && matches!(self.kind, CountRows | Count | Sum | Average | Min | Max)
@@ -52,7 +52,7 @@ impl Aggregate {
     }
 }
 
-/// An aggregation so far.
+/// The running state of an aggregate.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     count: u64,
@@ -85,7 +85,7 @@ impl Accumulator {
         percentile(fraction).map(|fraction| self.fraction = Some(fraction))
     }
 
-    /// Takes a value so many times, and charges what it retains of it.
+    /// Adds a value with a multiplicity, and charges the memory that is retained.
     #[inline]
     pub(crate) fn add(
         &mut self,

@@ -6,7 +6,7 @@ use kotoba_base::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_ITEMS_MAX};
 
 use super::super::{error::Error, meter::Meter, value::Value};
 
-/// Loops over lists that are under way, one inside the other.
+/// The nested loops over lists that are running.
 #[derive(Debug, Default)]
 pub(super) struct Loops {
     depth: Cell<usize>,

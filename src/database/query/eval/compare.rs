@@ -1,4 +1,4 @@
-//! The three ways to compare: `=`, `<`, and the order of ORDER BY, which knows a place for everything.
+//! The three comparisons of Cypher: equality (`=`), comparability (`<`) and the total order of `ORDER BY`.
 
 use std::{
     cmp::Ordering,
@@ -12,7 +12,7 @@ use super::super::{
     value::{Duration, Value},
 };
 
-/// Whether two values are equal, as Cypher's `=` has it. `None`: that is not known, since something in them is null.
+/// Cypher's `=`. `None`: the result is unknown, because of a null.
 #[must_use]
 pub fn equal(a: &Value, b: &Value) -> Option<bool> {
     match (a, b) {
@@ -67,7 +67,7 @@ pub(crate) fn holds(operator: Comparison, a: &Value, b: &Value) -> Option<bool> 
     }
 }
 
-/// Which one comes first. The outer `None`: that is not known. The inner one: neither, since one is NaN.
+/// Cypher's `<`. The outer `None` is an unknown result. The inner one means that a NaN makes the values unordered.
 fn compare(a: &Value, b: &Value) -> Option<Option<Ordering>> {
     match (a, b) {
         (Value::Integer(_) | Value::Float(_), Value::Integer(_) | Value::Float(_)) => {
@@ -117,7 +117,7 @@ fn compare_mixed(integer: i64, float: f64) -> Option<Ordering> {
     Some(by_whole.then(0.0_f64.total_cmp(&(float - whole + 0.0))))
 }
 
-/// The order of ORDER BY, and what DISTINCT and grouping take for the same.
+/// The total order of `ORDER BY`, which also defines equivalence for `DISTINCT` and grouping.
 pub(crate) fn order(a: &Value, b: &Value) -> Ordering {
     let by_rank = type_rank(a).cmp(&type_rank(b));
     if by_rank != Ordering::Equal {
@@ -166,7 +166,7 @@ fn first_difference<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> 
     pairs.map(|(a, b)| order(a, b)).find(|found| *found != Ordering::Equal).unwrap_or(Ordering::Equal)
 }
 
-/// The place of a value's type in the order of ORDER BY.
+/// The rank of a value's type in the order of `ORDER BY`.
 pub(crate) fn type_rank(value: &Value) -> u8 {
     match value {
         Value::Map(_) => 0,
@@ -213,7 +213,7 @@ impl PartialEq for Key {
 
 impl Eq for Key {}
 
-/// A value as a key of a hash table: equal to what `order` takes for the same.
+/// A hash table key. Two keys are equal if their values are equivalent under `order`.
 #[derive(Clone, Debug)]
 pub struct Same(pub Value);
 
@@ -231,7 +231,7 @@ impl Hash for Same {
     }
 }
 
-/// A hash that is equal for all values that [`order`] takes for the same.
+/// A hash that is equal for values that are equivalent under [`order`].
 pub(crate) fn hash_value(value: &Value) -> u64 {
     let mut hasher = kotoba_base::hashed::Fixed::default();
     hash(value, &mut hasher);
@@ -266,7 +266,7 @@ fn hash(value: &Value, state: &mut impl Hasher) {
         Value::LocalDateTime(moment) => moment.hash(state),
         Value::DateTime(moment) => moment.hash(state),
         Value::Duration(duration) => duration.hash(state),
-        // Without the sign of zero, so that what `=` takes for the same has one hash, too.
+        // Drops the sign of zero, so that values that are equal under `=` have one hash.
         Value::Point(point) => {
             [point.x + 0.0, point.y + 0.0, point.z.unwrap_or(0.0) + 0.0].map(f64::to_bits).hash(state);
         }
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_has_a_place() {
+    fn the_order_is_total() {
         let ascending = [
             list(&[]),
             list(&[Value::Integer(1)]),

@@ -1,4 +1,4 @@
-//! What an expression can know beside its row.
+//! The evaluation environment: what an expression reads apart from its row.
 
 use std::{
     cell::{Cell, RefCell},
@@ -31,7 +31,7 @@ pub(crate) struct Environment<'a> {
     pub(crate) memo: &'a Memo,
 }
 
-/// What evaluations leave for the next ones.
+/// State that is kept between evaluations.
 #[derive(Debug, Default)]
 pub(crate) struct Memo {
     pub(super) loops: super::bounds::Loops,
@@ -49,7 +49,7 @@ impl<'a> Environment<'a> {
         self.parameters.get(name).cloned().ok_or_else(|| Error::missing_parameter(name))
     }
 
-    /// Refuses to look into what the statement has deleted.
+    /// Fails if the statement has deleted the entity.
     pub(crate) fn check(&self, entity: &Value) -> Result<(), Error> {
         if !self.overlay.is_deleted(entity) {
             return Ok(());
@@ -69,7 +69,7 @@ impl<'a> Environment<'a> {
         self.named_properties(entity)
     }
 
-    /// The same, for a caller that only takes a property whose name stands in the statement.
+    /// The same, for a caller that reads only a property that the statement names.
     pub(super) fn named_properties<'v>(&self, entity: &'v Value) -> Result<&'v Map, Error>
     where
         'a: 'v,

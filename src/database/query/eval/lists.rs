@@ -20,7 +20,7 @@ pub(super) fn literal(items: &[Expr], row: &mut Values, env: &Environment<'_>) -
     list.finish()
 }
 
-/// The place that an index means: negative ones count from the end.
+/// Resolves an index. Negative ones count from the end.
 fn place(index: i64, length: usize) -> i128 {
     i128::from(index) + if index < 0 { length as i128 } else { 0 }
 }

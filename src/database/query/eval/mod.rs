@@ -1,4 +1,4 @@
-//! What expressions are worth. Nothing here waits: whatever asks the graph was done by operators before.
+//! Evaluates expressions. Evaluation is synchronous: earlier operators have done all graph reads.
 
 mod aggregate;
 mod arithmetic;
@@ -49,7 +49,7 @@ use super::{
 /// The values of a row, by slot.
 pub(crate) type Values = Vec<Value>;
 
-/// Puts a value into a slot, which may be behind the last one.
+/// Sets a slot, and extends the row if necessary.
 pub(crate) fn put(row: &mut Values, slot: Slot, value: Value) {
     if slot >= row.len() {
         row.resize_with(slot, || Value::Null);

@@ -14,7 +14,7 @@ use super::{
     arithmetic::to_float,
 };
 
-/// What a value is, for messages.
+/// The name of a value's type, for messages.
 pub(crate) fn kind_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -185,7 +185,7 @@ pub(super) fn parse_integer(text: &str) -> Option<i64> {
         .try_fold(0_i64, |number, digit| number.checked_mul(10)?.checked_add(sign * i64::from(digit - b'0')))
 }
 
-/// A float without what follows its dot. `None`: there is no such integer.
+/// Truncates a float to an integer. `None`: it is out of range.
 pub(crate) fn truncate(number: f64) -> Option<i64> {
     let is_within = number >= to_float(i64::MIN) && number < -to_float(i64::MIN);
     #[expect(clippy::cast_possible_truncation, reason = "its bounds are checked")]
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_tell_numbers() {
+    fn strings_parse_to_numbers() {
         for (text, integer, float) in [
             ("42", Some(42), Some(42.0)),
             (" -1.9 ", Some(-1), Some(-1.9)),

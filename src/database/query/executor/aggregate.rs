@@ -19,7 +19,7 @@ use crate::{
     plan::Expr,
 };
 
-/// What is aggregated.
+/// The keys and aggregates of an aggregation.
 pub(super) struct Spec<'a> {
     pub(super) keep: usize,
     pub(super) keys: &'a [Expr],
@@ -58,7 +58,7 @@ impl Stage {
             return Ok(Output::NOTHING_YET);
         }
         if !self.inbox.is_complete {
-            return Ok(Output::Hungry);
+            return Ok(Output::NeedsInput);
         }
         if grouping.results.is_none() {
             grouping.results = Some(grouping.finish(spec, arguments.len(), run)?);

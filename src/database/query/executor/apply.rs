@@ -25,7 +25,7 @@ pub(super) struct Inner {
     part: usize,
     /// Where the description of that plan begins.
     place: usize,
-    /// Rows that the plan found something for.
+    /// For each input row, whether the plan has found a match.
     is_met: Vec<bool>,
 }
 

@@ -66,7 +66,7 @@ pub(crate) struct Run {
     /// The meter's work when the statement last yielded.
     yielded: u64,
     memo: Memo,
-    /// Rows and questions to the graph, for each operator of the plan's description.
+    /// Rows and graph hits, for each operator of the plan's description.
     pub(crate) profile: Vec<Cell<(u64, u64)>>,
     /// Slots of the widest row.
     pub(super) width: usize,
@@ -141,7 +141,7 @@ impl Run {
             .inspect(|counts| counts.update(|(own, hits)| (own.saturating_add(rows), hits)));
     }
 
-    /// Counts what the graph was asked for, or has answered.
+    /// Counts graph hits for `PROFILE`.
     pub(super) fn count_hits(&self, operator: usize, hits: usize) {
         self.profile.get(operator).inspect(|counts| counts.update(|(rows, own)| (rows, own + hits as u64)));
     }

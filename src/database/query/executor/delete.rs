@@ -42,7 +42,7 @@ impl Stage {
         detaches: bool,
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::NeedsInput) };
         let mut doomed = EntityIds::default();
         for row in &mut rows {
             for entity in entities {

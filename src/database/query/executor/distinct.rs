@@ -101,7 +101,7 @@ impl Stage {
                 Output::Batch(seen.admit(batch, &keys, run)?)
             }
             None if self.inbox.is_complete => seen.next_late(run)?.map_or(Output::Finished, Output::Batch),
-            None => Output::Hungry,
+            None => Output::NeedsInput,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Follows relationships, for many rows with one question.
+//! The expand operator: follows the relationships of many rows with one request.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use crate::graph::Page;
 /// Nodes that a hop remembers to have reached. Others come again, which is only slower.
 const REACHED_MAX: usize = 100_000;
 
-/// Rows whose relationships come in pages.
+/// The state of an expansion whose relationships arrive in pages.
 #[derive(Debug)]
 pub(super) struct Expanding {
     rows: Vec<Row>,
-    /// The rows that begin at each node of the question, sorted by their other end if that is bound.
+    /// The rows that begin at each node of the request, sorted by their other end if that is bound.
     places: Vec<Vec<usize>>,
     expansion: Expansion,
     hops: std::vec::IntoIter<Hop>,
@@ -65,7 +65,7 @@ impl Expanding {
     }
 }
 
-/// Whether a relationship is one that the pattern means.
+/// Tests relationships against a pattern.
 pub(super) struct Matcher<'a> {
     expand: &'a Expand,
 }
@@ -273,13 +273,13 @@ impl Stage {
             if !is_kind || !matcher.accepts(relationship, &mut row.values.clone(), &session.run.env())? {
                 continue;
             }
-            let ways: &[_] = match expand.direction {
+            let orientations: &[_] = match expand.direction {
                 Direction::Out => &[(start, end)],
                 Direction::In => &[(end, start)],
                 Direction::Both if relationship.start == relationship.end => &[(start, end)],
                 Direction::Both => &[(start, end), (end, start)],
             };
-            for (from, to) in ways {
+            for (from, to) in orientations {
                 if (!expand.is_from_bound || is_node(row.values.get(expand.from), from.id))
                     && (!expand.into || is_node(row.values.get(expand.to), to.id))
                     && (expand.from != expand.to || from.id == to.id)
@@ -322,7 +322,7 @@ impl Stage {
     }
 }
 
-/// A row with a hop, as far as it is wanted.
+/// Extends a row with the parts of a hop that later operators read.
 fn stepped(row: &Row, hop: &Hop, expand: &Expand) -> Row {
     let relationship = || Value::Relationship(Arc::clone(&hop.relationship));
     let node = || Value::Node(Arc::clone(&hop.node));
@@ -349,7 +349,7 @@ pub(super) fn is_node(value: Option<&Value>, id: NodeId) -> bool {
     matches!(value, Some(Value::Node(node)) if node.id == id)
 }
 
-/// Whether a node is like this.
+/// Whether a node passes a filter.
 pub(super) fn matches_node(node: &Node, filter: &NodeFilter) -> bool {
     filter.labels.iter().all(|label| node.labels.contains(label))
         && filter.equal.iter().all(|(name, wanted)| {

@@ -58,7 +58,7 @@ impl Stage {
     }
 }
 
-/// What operators that need no graph make of rows with one node each.
+/// Runs relational operators on rows with one node each.
 pub(crate) fn run_over(plan: &Plan, nodes: Vec<Arc<Node>>, run: &Run) -> Result<Vec<Values>, Error> {
     let rows: Vec<Row> =
         nodes.into_iter().map(|node| Row { origin: 0, values: vec![Value::Node(node)] }).collect();
@@ -73,7 +73,7 @@ pub(crate) fn run_over(plan: &Plan, nodes: Vec<Arc<Node>>, run: &Run) -> Result<
         match (stages[at].work(&plan[at], &Batch::default(), run), plan.get(at + 1)) {
             (Err(Halt::Error(error)), _) => return Err(error),
             (Err(Halt::Retry | Halt::Fetch), _) => run.meter.sweep(),
-            (Ok(Output::Hungry), _) => at -= 1,
+            (Ok(Output::NeedsInput), _) => at -= 1,
             (Ok(Output::Finished), None) => break,
             (Ok(Output::Finished), Some(_)) => {
                 at += 1;

@@ -21,7 +21,7 @@ use super::{
 };
 
 const NAME: &str = "CALL { } IN TRANSACTIONS";
-/// How often a batch is tried that meets other transactions.
+/// Attempts of a batch that conflicts with other transactions.
 pub(crate) const BATCH_ATTEMPTS: usize = 32;
 
 /// What the stage keeps between batches.
@@ -62,12 +62,12 @@ impl Stage {
             && (state.input.len() < size || batches.follows_batches || !session.graph.keeps_input_snapshot())
         {
             self.state = State::Batches(state);
-            return Ok(Output::Hungry);
+            return Ok(Output::NeedsInput);
         }
         if std::mem::replace(&mut state.has_begun, true) {
             session.graph.swap_input_snapshot();
         } else {
-            // Nothing is changed yet. The first batch need not answer for all that was read to find the rows.
+            // Nothing is written yet. This commit keeps the reads of the input out of the first batch's read set.
             session.graph.commit_batch().await?;
         }
         let (mut results, held) = (Vec::new(), self.held.bytes());
@@ -186,7 +186,7 @@ pub(crate) fn is_caused_by_data(error: &Error) -> bool {
         .any(|class| error.code.strip_prefix("Neo.ClientError.").is_some_and(|rest| rest.starts_with(class)))
 }
 
-/// Whether later clauses make the same of these rows now as after the last batch.
+/// Whether later clauses give the same result for these rows now as after the last batch.
 fn can_pass_on(rows: &[Row], batches: &Batches, meter: &Meter) -> Result<bool, Error> {
     Ok(match batches.consumer {
         Consumer::Graph => false,
@@ -196,7 +196,7 @@ fn can_pass_on(rows: &[Row], batches: &Batches, meter: &Meter) -> Result<bool, E
 }
 
 impl Run {
-    /// An error after some rows were committed must not make anybody repeat the statement.
+    /// Once some rows are committed, the error must not be retryable.
     pub(crate) fn after_batches(&self, mut error: Error) -> Error {
         if self.committed_rows > 0 {
             error.message =
@@ -210,7 +210,7 @@ impl Run {
 }
 
 impl DynContext<'_> {
-    /// The entities in the rows are those of an earlier transaction: changing them as they are would undo what others did since.
+    /// Reads the entities in the rows again. They come from an earlier transaction, so writing them would undo later updates.
     pub(crate) async fn read_again(&mut self, rows: &[Row], slots: &[Slot]) -> Result<(), Error> {
         let ids = entities_in(rows, slots, &self.run.meter)?;
         self.run.overlay = Overlay::default();

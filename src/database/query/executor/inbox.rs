@@ -23,8 +23,8 @@ pub(super) struct Inbox {
     pub(super) rows: VecDeque<Row>,
     pub(super) batches: VecDeque<Batch>,
     pub(super) is_complete: bool,
-    /// How many rows are worth the next question to the graph.
-    worth: usize,
+    /// The rows to collect before the next graph request.
+    request_rows_min: usize,
     /// The rows that were delivered and that the stage may still have, and their memory.
     delivered: usize,
     memory: MemoryReservation,
@@ -50,7 +50,7 @@ impl Inbox {
             self.rows.extend(rows);
         }
         if meter.is_under_pressure() {
-            self.worth = 0;
+            self.request_rows_min = 0;
         }
         Ok(())
     }
@@ -88,18 +88,18 @@ impl Inbox {
     pub(super) fn put_back(&mut self, rows: Vec<Row>) {
         for row in rows.into_iter().rev() {
             self.rows.push_front(row);
-            self.worth = 0;
+            self.request_rows_min = 0;
         }
     }
 
-    /// The next rows for a question to the graph. The first one comes soon, for who wants few rows; the next ones wait until
-    /// they are worth their way.
+    /// The rows for the next graph request. The first request is sent early, for consumers that want few rows. Later ones wait for larger
+    /// batches, to amortize the round trip.
     pub(super) fn take_many(&mut self, max: usize) -> Option<Vec<Row>> {
-        if self.rows.len() < self.worth && !self.is_complete {
+        if self.rows.len() < self.request_rows_min && !self.is_complete {
             return None;
         }
         let rows = self.take(max)?;
-        self.worth = max.min(rows.len() * 4);
+        self.request_rows_min = max.min(rows.len() * 4);
         Some(rows)
     }
 
@@ -109,9 +109,9 @@ impl Inbox {
         (count > 0).then(|| self.rows.drain(..count).collect())
     }
 
-    /// What to say where no row is left.
+    /// The stage's output when the inbox is empty.
     pub(super) fn wait(&self) -> Output {
-        if self.is_complete { Output::Finished } else { Output::Hungry }
+        if self.is_complete { Output::Finished } else { Output::NeedsInput }
     }
 
     /// The next chunk of a batch. `is_light` tells whether the first one may be large.

@@ -25,7 +25,7 @@ impl Stage {
         merge: &Merge,
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::NeedsInput) };
         let (mut results, mut input) = (Vec::new(), std::mem::take(&mut self.held));
         let batch_max = if merge.identity.is_some() { session.run.batch } else { 1 };
         let (mut next, mut batch) = (0, batch_max);

@@ -1,13 +1,13 @@
-//! Runs a plan.
+//! The executor: a pull-based, batched pipeline.
 //!
-//! Each operator is a *stage* with an inbox. The last one is asked for rows; a stage that has nothing to work on says so, and
-//! the one before it is asked. So rows are only made when somebody wants them, and however many operators a statement has,
-//! no call is deeper for it. Operators that write take all rows before they begin: none sees its own work.
+//! Each operator is a *stage* with an inbox. The loop pulls from the last stage, and from the previous one whenever a stage needs input. So
+//! rows are produced only on demand, and the call depth does not grow with the number of operators. Operators that write are eager: they
+//! take all rows first, so none sees its own writes.
 //!
 //! Rows travel in two forms. Sorting, grouping and the operators of a projection take column batches; those that call the graph
 //! take rows. Filters and projections take either. The loop converts between the two, and only then builds whole entities.
 //!
-//! A subquery is a plan of its own. It runs for many rows at a time, and each of its rows knows by its *origin* for which.
+//! A subquery is a plan of its own. It runs for many outer rows at a time, and the *origin* of each of its rows identifies the outer row.
 
 mod aggregate;
 mod apply;
@@ -75,7 +75,7 @@ use super::{
     value::NodeId,
 };
 
-/// Rows that stages pass on at a time, and nodes that the graph is asked about at a time.
+/// Rows that stages pass on at a time, and nodes in one graph request.
 const BATCH: usize = 1024;
 /// Units of work for passing a row on, and for a step of a stage or a call of the graph.
 const ROW_WORK: usize = 8;
@@ -83,23 +83,23 @@ const STEP_WORK: usize = 256;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Row {
-    /// The row of the outer plan that it belongs to, by its place.
+    /// The index of the outer plan's row that it belongs to.
     pub(crate) origin: usize,
     pub(crate) values: Values,
 }
 
-/// What a stage has to say.
+/// The result of one step of a stage.
 enum Output {
     Rows(Vec<Row>),
     Batch(Batch),
-    /// It needs more rows first.
-    Hungry,
-    /// There is nothing more.
+    /// The stage needs more input.
+    NeedsInput,
+    /// The stage has no more output.
     Finished,
 }
 
 impl Output {
-    /// It has done some work, and is to be asked again.
+    /// The stage has made progress without output, and must be polled again.
     const NOTHING_YET: Self = Self::Rows(Vec::new());
 }
 
@@ -134,7 +134,7 @@ impl Satisfied {
     }
 }
 
-/// What a stage remembers from one call to the next.
+/// A stage's state between steps.
 #[derive(Debug, Default)]
 enum State {
     #[default]
@@ -150,7 +150,7 @@ enum State {
     Search(Box<(Row, TextCursor)>),
     GraphCall(Box<procedure::GraphCall>),
     /// The rows of a procedure for an input row. The mutex only makes a stage `Sync`.
-    Answer(Row, std::sync::Mutex<Box<dyn crate::procedures::handler::RowSource>>),
+    CallRows(Row, std::sync::Mutex<Box<dyn crate::procedures::handler::RowSource>>),
     Projected(Box<projected::Cursor>),
     OuterJoin(Box<projected::OuterJoin>),
     Sort(Box<sort::Sorting>),
@@ -164,7 +164,7 @@ enum State {
     Inner(apply::Inner),
     Repeat(repeat::Repeater),
     PathSearch(Box<path_search::Searching>),
-    /// Rows that are ready, and where they are all that comes.
+    /// The complete remaining output.
     Ready(VecDeque<Row>),
 }
 
@@ -211,7 +211,7 @@ impl Stage {
         }
     }
 
-    /// Hands it the output of the stage before, when it is done with all that it has taken.
+    /// Delivers the previous stage's output. The stage must have consumed all that it has taken.
     fn deliver(&mut self, operator: &Operator, output: Output, meter: &Meter) -> Result<(), Error> {
         match output {
             Output::Rows(rows) if self.form(operator) == Form::Columns => {
@@ -219,7 +219,7 @@ impl Stage {
             }
             Output::Rows(rows) => self.inbox.deliver(rows, meter),
             Output::Batch(batch) => self.inbox.deliver_batch(batch, meter),
-            Output::Hungry | Output::Finished => Ok(()),
+            Output::NeedsInput | Output::Finished => Ok(()),
         }
     }
 
@@ -234,7 +234,7 @@ impl Stage {
             return self.work(operator, arguments, &session.run);
         }
         let output = self.call_graph(operator, session).await?;
-        if matches!(output, Output::Hungry) && !self.inbox.batches.is_empty() {
+        if matches!(output, Output::NeedsInput) && !self.inbox.batches.is_empty() {
             let rows = self.inbox.materialize(&session.run)?;
             self.inbox.deliver(rows, &session.run.meter)?;
             return Ok(Output::NOTHING_YET);
@@ -346,7 +346,7 @@ impl Stage {
                 | State::LoadCsv(_)
                 | State::Search(_)
                 | State::GraphCall(_)
-                | State::Answer(..)
+                | State::CallRows(..)
                 | State::PathSearch(_)
                 | State::Inner(_)
         )

@@ -80,7 +80,7 @@ impl Pipeline {
                     match output {
                         Output::Rows(rows) => return Ok(Some(rows)),
                         Output::Batch(batch) => self.output.deliver_batch(batch, &session.run.meter)?,
-                        Output::Hungry | Output::Finished => return Ok(None),
+                        Output::NeedsInput | Output::Finished => return Ok(None),
                     }
                 }
                 match self.output.materialize(&session.run) {
@@ -105,7 +105,7 @@ impl Pipeline {
             Ok(match stack::with_room(pin!(self.run(plan, session))).await? {
                 Output::Rows(rows) => Some(Batch::of_rows(rows)),
                 Output::Batch(batch) => Some(batch),
-                Output::Hungry | Output::Finished => None,
+                Output::NeedsInput | Output::Finished => None,
             })
         })
     }
@@ -122,7 +122,7 @@ impl Pipeline {
             for stage in &mut self.stages {
                 stage.annotation = session.run.annotations.get(stage.place).copied().unwrap_or_default();
             }
-            // A batch becomes rows only when the stage is hungry.
+            // A batch becomes rows only when the stage needs input.
             self.stages[0].inbox.is_complete = matches!(input, Output::Rows(_));
             self.stages[0].deliver(&plan[0], input, &session.run.meter)?;
         }
@@ -169,11 +169,11 @@ impl Pipeline {
                     let count = if run.profile.is_empty() { 0 } else { batch.total_weight() };
                     (Output::Batch(batch), count)
                 }
-                Output::Hungry if at == 0 => {
+                Output::NeedsInput if at == 0 => {
                     stage.inbox.is_complete = true;
                     continue;
                 }
-                Output::Hungry => {
+                Output::NeedsInput => {
                     if top.is_none() && stage.is_full_top() {
                         top = Some(at);
                     }
@@ -215,7 +215,7 @@ impl Pipeline {
         }
     }
 
-    /// Frees what it holds, where its rows are not wanted any more.
+    /// Frees the pipeline's memory once its rows are no longer needed.
     pub(crate) fn close(&mut self, meter: &Meter) {
         let Self { mut stages, mut output, .. } = take(self);
         stages.iter_mut().for_each(|stage| stage.close(meter));

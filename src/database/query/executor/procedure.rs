@@ -5,7 +5,7 @@ use crate::{
     EntityKind, Error, GraphProcedure, Procedure, Value,
     eval::{all, put},
     plan::{Expr, Slot},
-    procedures::handler::{Answer, Call, Handler},
+    procedures::handler::{CallResult, Call, Handler},
     search::TextCursor,
 };
 
@@ -75,7 +75,7 @@ impl Stage {
     ) -> Result<Output, Error> {
         if call.procedure.is_eager() {
             let Some(rows) = self.all_input(call.name(), &session.run.meter)? else {
-                return Ok(Output::Hungry);
+                return Ok(Output::NeedsInput);
             };
             let mut results = Vec::new();
             for mut row in rows {
@@ -94,10 +94,10 @@ impl Stage {
             }
             return Ok(self.done(results, &session.run));
         }
-        let State::Answer(row, source) = &mut self.state else {
+        let State::CallRows(row, source) = &mut self.state else {
             let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
             let source = open(call, handler, arguments, &mut row, session).await?;
-            self.state = State::Answer(row, source.into());
+            self.state = State::CallRows(row, source.into());
             return Ok(Output::NOTHING_YET);
         };
         let source = source.get_mut().expect("nothing locks it");
@@ -123,7 +123,7 @@ impl Stage {
         let State::GraphCall(call) = &mut self.state else {
             // An erasure changes the snapshot that its input is read from.
             if of_graph == GraphProcedure::Erase && !self.inbox.is_complete {
-                return Ok(Output::Hungry);
+                return Ok(Output::NeedsInput);
             }
             let Some(mut row) = self.inbox.rows.pop_front() else { return Ok(self.inbox.wait()) };
             session.run.meter.read_all_properties();
@@ -183,7 +183,7 @@ async fn open(
     arguments: &[Expr],
     row: &mut Row,
     session: &mut DynContext<'_>,
-) -> Answer {
+) -> CallResult {
     if !call.procedure.is_internal() {
         session.run.meter.read_all_properties();
     }

@@ -1,4 +1,4 @@
-//! Operators that work on rows alone.
+//! Relational operators, which do not read the graph.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl Stage {
                 self.counting(count, "SKIP", run)?;
                 Ok(self.count_rows(run, Keep::Rest))
             }
-            _ if self.inbox.rows.is_empty() => Ok(Output::Hungry),
+            _ if self.inbox.rows.is_empty() => Ok(Output::NeedsInput),
             _ => {
                 let (env, start) = (run.env(), run.meter.work());
                 let (waiting, _) = self.inbox.rows.as_slices();
@@ -165,7 +165,7 @@ fn transform(operator: &Operator, row: &mut Values, env: &Environment<'_>) -> Re
     Ok(true)
 }
 
-/// How many rows SKIP or LIMIT means.
+/// Evaluates the count of `SKIP` or `LIMIT`.
 pub(super) fn row_count(count: &Expr, clause: &str, run: &Run) -> Result<u64, Error> {
     let count = match evaluate(count, &mut Values::new(), &run.env())? {
         // JavaScript has no other numbers.
@@ -183,7 +183,7 @@ pub(super) fn row_count(count: &Expr, clause: &str, run: &Run) -> Result<u64, Er
     }
 }
 
-/// Puts the path that was found, or made, into its slot. Where a part of it is null, so is the path.
+/// Builds a path into its slot. The path is null if any of its parts is.
 pub(super) fn bind_path(path: &PatternPath, row: &mut Values) {
     let value = build_path(path, row).map_or(Value::Null, |path| Value::Path(Arc::new(path)));
     put(row, path.slot, value);
@@ -212,8 +212,8 @@ fn build_path(path: &PatternPath, row: &Values) -> Option<Path> {
     Some(built)
 }
 
-/// Brings the properties of each row's last node into the processor's cache. In a loop that does nothing else it fetches many at
-/// a time; between evaluations it waits for each.
+/// Prefetches the properties of each row's last node into the CPU's cache. The misses of this tight loop overlap, while those between
+/// evaluations do not.
 fn warm(rows: &[Row]) {
     for row in rows {
         if let Some(Value::Node(node)) = row.values.iter().rfind(|value| matches!(value, Value::Node(_))) {

@@ -1,4 +1,4 @@
-//! Finds where to begin.
+//! Scans of nodes and relationships.
 
 use std::sync::Arc;
 
@@ -168,13 +168,13 @@ impl Stage {
                 continue;
             }
             let [start, end] = [&scan.nodes[2 * item], &scan.nodes[2 * item + 1]];
-            let ways: &[_] = match expand.direction {
+            let orientations: &[_] = match expand.direction {
                 Direction::Out => &[(start, end)],
                 Direction::In => &[(end, start)],
                 Direction::Both if relationship.start == relationship.end => &[(start, end)],
                 Direction::Both => &[(start, end), (end, start)],
             };
-            found.extend(ways.iter().map(|(from, to)| {
+            found.extend(orientations.iter().map(|(from, to)| {
                 let node = |node: &Arc<Node>| Value::Node(Arc::clone(node));
                 let relationship = Value::Relationship(Arc::clone(relationship));
                 with(
@@ -210,7 +210,7 @@ pub(super) fn with<const N: usize>(row: &Row, values: [(Slot, Value); N]) -> Row
     row
 }
 
-/// What a node must be like for a row. `None`: no node is, since nothing equals null.
+/// A row's node filter. `None`: no node can match, since nothing equals null.
 pub(super) fn node_filter(
     labels: &[Arc<str>],
     equal: &[(Arc<str>, Expr)],
@@ -229,7 +229,7 @@ pub(super) fn node_filter(
     Ok(Some(filter))
 }
 
-/// Refuses what is no relationship.
+/// The error for a value that is not a relationship.
 pub(super) fn no_relationship(value: &Value) -> Error {
     Error::type_mismatch(format!("Expected a relationship, got {}", kind_name(value)))
 }

@@ -28,11 +28,10 @@ const SCAN_BATCHES: usize = 16;
 /// Pairs of a row and a key after which further rows wait: each row may bring a long list of keys.
 pub(super) const REQUESTS_MAX: usize = 64 * BATCH;
 
-/// Values that the graph is asked for one by one where no index is known to help: it may still find them faster than somebody
-/// who looks through all nodes.
-const QUESTIONS_MAX: usize = 16;
+/// Values that are looked up one by one although no index is known. The graph may still find them faster than a full scan.
+const LOOKUPS_MAX: usize = 16;
 
-/// What is sought.
+/// The parameters of a seek.
 pub(super) struct Seek<'a> {
     pub(super) slot: Slot,
     pub(super) labels: &'a [Arc<str>],
@@ -111,7 +110,7 @@ pub(super) async fn prefetch(
         return Ok(());
     }
     let (row, mut filters, mut slots) = (&mut first.inbox.rows[0].values, Vec::new(), Vec::new());
-    for operator in plan.iter().take(QUESTIONS_MAX) {
+    for operator in plan.iter().take(LOOKUPS_MAX) {
         let Operator::SeekNodes { slot, labels, equal, one_of: None, access } = operator else { break };
         let is_known =
             |value: &Expr| !value.is_volatile() && value.slots().iter().all(|own| !slots.contains(own));
@@ -186,10 +185,10 @@ impl Stage {
                 place += 1;
             }
             self.inbox.put_back(rows.split_off(place));
-            let nodes = if by_index || filters.len() <= QUESTIONS_MAX {
+            let nodes = if by_index || filters.len() <= LOOKUPS_MAX {
                 self.look_up(&filters, session).await?
             } else {
-                self.look_through(seek, &requests, &filters, session).await?
+                self.find_by_scan(seek, &requests, &filters, session).await?
             };
             let found = nodes.into_iter().map(|nodes| nodes.into_iter().map(Value::Node).collect()).collect();
             self.state = State::Seek(Joining::new(rows, requests, found));
@@ -220,7 +219,7 @@ impl Stage {
     }
 
     /// The nodes for each filter, by one scan.
-    async fn look_through(
+    async fn find_by_scan(
         &mut self,
         seek: &Seek<'_>,
         requests: &Requests<Key>,

@@ -30,7 +30,7 @@ impl Stage {
         items: &[SetItem],
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let Some(mut rows) = self.all_input(NAME, &session.run.meter)? else { return Ok(Output::NeedsInput) };
         let mut changed = EntityIds::default();
         for row in &mut rows {
             session.checkpoint(ROW_WORK).await?;

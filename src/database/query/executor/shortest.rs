@@ -15,13 +15,13 @@ use super::{
     expand::Matcher,
     memory::hops_bytes,
     traversal::{BidirectionalSearch, End, Neighbour},
-    var_length_expand::put_way,
+    var_length_expand::bind_steps,
 };
 
 const NAME: &str = "shortestPath()";
-/// Searches that share their questions.
+/// Searches that share their requests.
 const SEARCHES: usize = 128;
-/// Nodes of a step's first question.
+/// Nodes in the first request of a step.
 const FIRST_NODES: usize = 2;
 /// What a search keeps for a step.
 const STEP_BYTES: usize = 256;
@@ -76,7 +76,7 @@ impl Stage {
         Ok(Output::Rows(found))
     }
 
-    /// Takes all searches one step further, from the end where fewer nodes wait.
+    /// Advances all searches by one level, from the end with the smaller frontier.
     async fn search_on(
         &mut self,
         searches: &mut [Search],
@@ -94,7 +94,7 @@ impl Stage {
         }
         waiting.sort_unstable_by_key(|(node, place)| (node.id, *place));
         let frontier: Vec<_> = waiting.chunk_by(|(a, _), (b, _)| a.id == b.id).collect();
-        // The sides often meet at one of the first nodes: where questions are cheap, they begin small.
+        // The sides often meet at one of the first nodes, so requests begin small if they are cheap.
         let (mut rest, mut most) = (
             &frontier[..],
             if session.run.projection.is_none() && session.graph.is_spread() { BATCH } else { FIRST_NODES },
@@ -191,7 +191,7 @@ impl Stage {
             {
                 session.run.meter.tick(ROW_WORK * (1 + steps.len()))?;
                 let mut values = row.values.clone();
-                put_way(&sought.expand, first, steps, &mut values);
+                bind_steps(&sought.expand, first, steps, &mut values);
                 candidates.push(values);
             }
             if candidates.is_empty() {

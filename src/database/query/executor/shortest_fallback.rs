@@ -22,7 +22,7 @@ use super::{
 const NAME: &str = "shortestPath() with a condition that the shortest path does not meet";
 
 /// Paths of one length, by their last node.
-type Ways = BTreeMap<NodeId, Vec<Vec<Step>>>;
+type Frontier = BTreeMap<NodeId, Vec<Vec<Step>>>;
 
 impl Stage {
     pub(super) async fn detours(
@@ -34,24 +34,24 @@ impl Stage {
         let mut found = Vec::new();
         let ends = [sought.expand.from, sought.expand.to].map(|slot| row.values.get(slot).cloned());
         let [Some(Value::Node(from)), Some(Value::Node(to))] = ends else { return Ok(found) };
-        let (mut ways, mut length) = (Ways::from([(from.id, vec![Vec::new()])]), 0);
+        let (mut frontier, mut length) = (Frontier::from([(from.id, vec![Vec::new()])]), 0);
         // The paths of this row count as long as it is searched.
         let mut memory = Self { place: self.place, ..Self::default() };
         let is_plain_cycle = from.id == to.id && sought.path_filter.is_empty() && sought.length.min <= 1;
         let mut seen = BTreeSet::new();
-        while found.is_empty() && !ways.is_empty() && sought.length.max.is_none_or(|max| length < max) {
+        while found.is_empty() && !frontier.is_empty() && sought.length.max.is_none_or(|max| length < max) {
             length += 1;
-            ways = memory.lengthen(ways, sought, &mut row, session).await?;
+            frontier = memory.lengthen(frontier, sought, &mut row, session).await?;
             if sought.expand.is_sorted {
                 let identity = |(relationship, _): &Step| relationship.id;
-                for ways in ways.values_mut() {
-                    ways.sort_unstable_by(|a, b| a.iter().map(identity).cmp(b.iter().map(identity)));
+                for paths in frontier.values_mut() {
+                    paths.sort_unstable_by(|a, b| a.iter().map(identity).cmp(b.iter().map(identity)));
                 }
             }
             if is_plain_cycle {
-                keep_first_arrivals(&mut ways, &mut seen, sought);
+                keep_first_arrivals(&mut frontier, &mut seen, sought);
             }
-            if let Some(arrived) = ways.get(&to.id).filter(|_| length >= sought.length.min) {
+            if let Some(arrived) = frontier.get(&to.id).filter(|_| length >= sought.length.min) {
                 let mut paths = std::iter::repeat(Arc::clone(&from)).zip(arrived.iter().cloned());
                 self.offer(sought, &row, &mut paths, &mut found, session).await?;
             }
@@ -63,13 +63,13 @@ impl Stage {
     /// Adds to each path each relationship that it has not taken yet.
     async fn lengthen(
         &mut self,
-        ways: Ways,
+        frontier: Frontier,
         sought: &ShortestPath,
         row: &mut Row,
         session: &mut DynContext<'_>,
-    ) -> Result<Ways, Error> {
-        let (expand, mut longer) = (&sought.expand, Ways::new());
-        for part in Vec::from_iter(ways).chunks(BATCH) {
+    ) -> Result<Frontier, Error> {
+        let (expand, mut longer) = (&sought.expand, Frontier::new());
+        for part in Vec::from_iter(frontier).chunks(BATCH) {
             let from = part.iter().map(|(node, _)| *node).collect();
             let (direction, kinds) = (expand.direction, expand.kinds.clone());
             let expansion = Expansion { from, direction, kinds, to: NodeFilter::default() };
@@ -93,11 +93,11 @@ impl Stage {
                         continue;
                     }
                     let step = [(Arc::clone(edge), Arc::clone(&hop.node))];
-                    for way in &part[hop.from].1 {
-                        session.run.meter.tick(ROW_WORK + way.len())?;
-                        if way.iter().all(|(taken, _)| taken.id != edge.id) {
-                            self.held.add((way.len() + 4) * size_of::<Step>(), NAME, &session.run.meter)?;
-                            longer.entry(hop.node.id).or_default().push([&way[..], &step].concat());
+                    for path in &part[hop.from].1 {
+                        session.run.meter.tick(ROW_WORK + path.len())?;
+                        if path.iter().all(|(taken, _)| taken.id != edge.id) {
+                            self.held.add((path.len() + 4) * size_of::<Step>(), NAME, &session.run.meter)?;
+                            longer.entry(hop.node.id).or_default().push([&path[..], &step].concat());
                         }
                     }
                 }
@@ -115,17 +115,17 @@ impl Stage {
 /// A shortest cycle reaches each of its nodes by a shortest path. Without a direction that holds for each first relationship apart,
 /// since the cycle cannot return by that one.
 fn keep_first_arrivals(
-    ways: &mut Ways,
+    frontier: &mut Frontier,
     seen: &mut BTreeSet<(NodeId, Option<RelationshipId>)>,
     sought: &ShortestPath,
 ) {
     let mut arrived = BTreeSet::new();
-    ways.retain(|node, ways| {
-        ways.retain(|way| {
-            let key = (*node, (sought.expand.direction == Direction::Both).then(|| way[0].0.id));
+    frontier.retain(|node, paths| {
+        paths.retain(|path| {
+            let key = (*node, (sought.expand.direction == Direction::Both).then(|| path[0].0.id));
             !seen.contains(&key) && (arrived.insert(key) || sought.kind == Shortest::All)
         });
-        !ways.is_empty()
+        !paths.is_empty()
     });
     seen.append(&mut arrived);
 }

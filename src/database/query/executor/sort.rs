@@ -88,7 +88,7 @@ impl Stage {
                 return Ok(Output::NOTHING_YET);
             }
             if !self.inbox.is_complete {
-                return Ok(Output::Hungry);
+                return Ok(Output::NeedsInput);
             }
         }
         Ok(sorter.next(run)?.map_or(Output::Finished, |mut batch| {

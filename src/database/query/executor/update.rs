@@ -20,7 +20,7 @@ impl Stage {
         columns: &[Slot],
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
-        let Some(rows) = self.all_input("CALL", &session.run.meter)? else { return Ok(Output::Hungry) };
+        let Some(rows) = self.all_input("CALL", &session.run.meter)? else { return Ok(Output::NeedsInput) };
         let (mut results, mut input) = (Vec::new(), std::mem::take(&mut self.held));
         for (left, row) in (1..=rows.len()).rev().zip(rows) {
             input.release_part(1, left, &session.run.meter);
@@ -44,7 +44,7 @@ impl Stage {
         session: &mut DynContext<'_>,
     ) -> Result<Output, Error> {
         let name = if list.is_some() { "FOREACH" } else { "CALL" };
-        let Some(mut rows) = self.all_input(name, &session.run.meter)? else { return Ok(Output::Hungry) };
+        let Some(mut rows) = self.all_input(name, &session.run.meter)? else { return Ok(Output::NeedsInput) };
         let batch = if is_batchable(plan) { session.run.batch } else { 1 };
         let Some((list, slot)) = list else {
             for rows in rows.chunks(batch) {

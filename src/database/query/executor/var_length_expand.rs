@@ -22,27 +22,27 @@ use super::{
 };
 
 const NAME: &str = "A path of many steps";
-/// Ways in the first request of each length, where all its hops have to be sorted before one is followed.
-const FIRST_SORTED_WAYS: usize = 16;
+/// Paths in the first request of each length, if all hops have to be sorted before one is followed.
+const FIRST_SORTED_PATHS: usize = 16;
 
-/// Ways from the nodes of some rows, all of the same length.
+/// The frontier: the partial paths of one length from the nodes of some rows.
 #[derive(Debug, Default)]
 pub(super) struct Walking {
     rows: Vec<Row>,
     length: u64,
-    ways: Vec<Way>,
-    /// What the node at the end must be like.
+    paths: Vec<PartialPath>,
+    /// The filter of the end node.
     to: NodeFilter,
-    /// The next of them to follow, and those that are one step longer.
+    /// The next path to extend, and the paths that are one step longer.
     next: usize,
-    longer: Vec<Way>,
-    /// The request for the hops of some ways, while it has more pages.
+    longer: Vec<PartialPath>,
+    /// The request for the hops of some paths, while it has more pages.
     request: Option<(Expansion, Option<Vec<u8>>)>,
-    /// The ways that end at each node of that request.
+    /// The paths that end at each node of that request.
     places: Vec<Vec<usize>>,
     hops: std::vec::IntoIter<Hop>,
     page_bytes: usize,
-    /// In a sorted expansion: the hops of each end, and the ways that have yet to follow theirs.
+    /// In a sorted expansion: the hops of each end, and the paths that have yet to follow theirs.
     sorted_hops: HashMap<NodeId, Vec<Hop>>,
     waiting: Range<usize>,
     /// By row, if only reachability matters.
@@ -52,14 +52,14 @@ pub(super) struct Walking {
 type Search = Reachability<Arc<Relationship>, Arc<Node>>;
 
 #[derive(Clone, Debug)]
-struct Way {
+struct PartialPath {
     /// The row that it belongs to.
     row: usize,
     start: Arc<Node>,
     steps: Vec<(Arc<Relationship>, Arc<Node>)>,
 }
 
-impl Way {
+impl PartialPath {
     fn end(&self) -> &Arc<Node> {
         self.steps.last().map_or(&self.start, |(_, node)| node)
     }
@@ -83,7 +83,7 @@ impl Stage {
         let State::ExpandMany(walking) = &mut self.state else {
             return self.begin_walking(expand, length, &session.run);
         };
-        // Only the last step must lead to a node like the pattern's, and its ways are not kept.
+        // Only the last step must lead to a node that passes the filter, and its paths are not kept.
         let is_last = length.max == Some(walking.length + 1);
         if walking.hops.len() > 0 {
             return self.follow_hops(expand, length, &session.run);
@@ -116,9 +116,9 @@ impl Stage {
                 .sorted_hops
                 .values_mut()
                 .for_each(|hops| hops.sort_unstable_by_key(|hop| hop.relationship.id));
-        } else if let Some(way) = walking.waiting.next() {
-            let hops = walking.sorted_hops.get(&walking.ways[way].end().id).cloned().unwrap_or_default();
-            (walking.places, walking.hops) = (vec![vec![way]], hops.into_iter());
+        } else if let Some(path) = walking.waiting.next() {
+            let hops = walking.sorted_hops.get(&walking.paths[path].end().id).cloned().unwrap_or_default();
+            (walking.places, walking.hops) = (vec![vec![path]], hops.into_iter());
         } else if let Some((expansion, resume)) = walking.request.take() {
             self.held.release_bytes(std::mem::take(&mut walking.page_bytes), &session.run.meter);
             let page = session.expand(&expansion, expand.unread, resume.as_deref()).await?;
@@ -128,14 +128,14 @@ impl Stage {
             walking.page_bytes = if is_last || expand.is_reachability { bytes } else { 0 };
             walking.hops = page.items.into_iter();
             walking.request = page.resume.map(|resume| (expansion, Some(resume)));
-        } else if walking.ways.is_empty() || length.max == Some(walking.length) {
+        } else if walking.paths.is_empty() || length.max == Some(walking.length) {
             self.reset(&session.run.meter);
-        } else if walking.next < walking.ways.len() {
+        } else if walking.next < walking.paths.len() {
             walking.request_next(expand, if is_last { walking.to.clone() } else { NodeFilter::default() });
         } else {
-            let shorter = std::mem::replace(&mut walking.ways, std::mem::take(&mut walking.longer));
+            let shorter = std::mem::replace(&mut walking.paths, std::mem::take(&mut walking.longer));
             session.run.meter.tick(shorter.len() * ROW_WORK)?;
-            self.held.release_bytes(shorter.iter().map(Way::weight).sum(), &session.run.meter);
+            self.held.release_bytes(shorter.iter().map(PartialPath::weight).sum(), &session.run.meter);
             (walking.next, walking.length) = (0, walking.length + 1);
         }
         Ok(Output::Rows(Vec::new()))
@@ -146,19 +146,19 @@ impl Stage {
         let Some(to) = node_filter(&expand.labels, &expand.equal, &mut Values::new(), &run.env())? else {
             return Ok(Output::Rows(Vec::new()));
         };
-        let mut ways = Vec::new();
+        let mut paths = Vec::new();
         for (row, found) in rows.iter().enumerate() {
             if let Some(Value::Node(start)) = found.values.get(expand.from) {
-                ways.push(Way { row, start: Arc::clone(run.overlay.node(start)), steps: Vec::new() });
+                paths.push(PartialPath { row, start: Arc::clone(run.overlay.node(start)), steps: Vec::new() });
             }
         }
-        self.held.add(ways.iter().map(Way::weight).sum(), NAME, &run.meter)?;
-        let walking = Walking { rows, ways, to, ..Walking::default() };
+        self.held.add(paths.iter().map(PartialPath::weight).sum(), NAME, &run.meter)?;
+        let walking = Walking { rows, paths, to, ..Walking::default() };
         let found = walking
-            .ways
+            .paths
             .iter()
             .filter(|_| length.min == 0)
-            .filter_map(|way| walking.arrival(way, expand))
+            .filter_map(|path| walking.arrival(path, expand))
             .collect();
         self.state = State::ExpandMany(walking);
         Ok(Output::Rows(found))
@@ -171,23 +171,23 @@ impl Stage {
             && !env.meter.is_slice_over(start)
             && let Some(hop) = walking.hops.next()
         {
-            for way in walking.places[hop.from].iter().map(|place| &walking.ways[*place]) {
-                env.meter.tick(ROW_WORK + 2 * way.steps.len())?;
-                if self.satisfied.has(&walking.rows[way.row]) {
+            for path in walking.places[hop.from].iter().map(|place| &walking.paths[*place]) {
+                env.meter.tick(ROW_WORK + 2 * path.steps.len())?;
+                if self.satisfied.has(&walking.rows[path.row]) {
                     continue;
                 }
-                let row = &mut walking.rows[way.row].values;
-                if way.has(&hop.relationship)
+                let row = &mut walking.rows[path.row].values;
+                if path.has(&hop.relationship)
                     || !Matcher::new(expand).accepts_step(&hop.relationship, &hop.node, row, &env)?
                 {
                     continue;
                 }
                 let mut goes_on = length.max != Some(walking.length + 1);
                 if expand.is_reachability {
-                    let search = walking.searches.entry(way.row).or_insert_with(|| {
-                        Search::new(&way.start, expand.direction, length.min > 0, HashSet::default())
+                    let search = walking.searches.entry(path.row).or_insert_with(|| {
+                        Search::new(&path.start, expand.direction, length.min > 0, HashSet::default())
                     });
-                    let branch = way.steps.first().map(|(first, _)| first.id);
+                    let branch = path.steps.first().map(|(first, _)| first.id);
                     let visit = search.visit(branch, (&hop.relationship, &hop.node), !goes_on);
                     goes_on = visit.expands;
                     if !visit.is_new && !goes_on {
@@ -199,17 +199,17 @@ impl Stage {
                     self.held.add(if goes_on { bytes } else { 0 }, NAME, env.meter)?;
                 }
                 let step = [(Arc::clone(&hop.relationship), Arc::clone(&hop.node))];
-                let way = Way {
-                    row: way.row,
-                    start: Arc::clone(&way.start),
-                    steps: [&way.steps[..], &step].concat(),
+                let path = PartialPath {
+                    row: path.row,
+                    start: Arc::clone(&path.start),
+                    steps: [&path.steps[..], &step].concat(),
                 };
                 if walking.length + 1 >= length.min {
-                    found.extend(walking.arrival(&way, expand));
+                    found.extend(walking.arrival(&path, expand));
                 }
                 if goes_on {
-                    self.held.add(way.weight(), NAME, env.meter)?;
-                    walking.longer.push(way);
+                    self.held.add(path.weight(), NAME, env.meter)?;
+                    walking.longer.push(path);
                 }
             }
         }
@@ -218,15 +218,15 @@ impl Stage {
 }
 
 impl Walking {
-    /// Prepares the request for the hops of the next ways. Those that end at one node share its hops.
+    /// Prepares the request for the hops of the next paths. Those that end at one node share its hops.
     fn request_next(&mut self, expand: &Expand, to: NodeFilter) {
-        let count = if expand.is_sorted { self.next.clamp(FIRST_SORTED_WAYS, BATCH) } else { BATCH };
-        let end = self.ways.len().min(self.next + count);
+        let count = if expand.is_sorted { self.next.clamp(FIRST_SORTED_PATHS, BATCH) } else { BATCH };
+        let end = self.paths.len().min(self.next + count);
         if expand.is_sorted {
             self.waiting = self.next..end;
         }
         let mut ends: Vec<(NodeId, usize)> =
-            (self.next..end).map(|place| (self.ways[place].end().id, place)).collect();
+            (self.next..end).map(|place| (self.paths[place].end().id, place)).collect();
         ends.sort_unstable();
         let groups = ends.chunk_by(|(a, _), (b, _)| a == b);
         let from;
@@ -238,24 +238,24 @@ impl Walking {
         self.next = end;
     }
 
-    /// The row of a way, if it ends where it should.
-    fn arrival(&self, way: &Way, expand: &Expand) -> Option<Row> {
-        let row = &self.rows[way.row];
+    /// The output row of a path, if its end node matches.
+    fn arrival(&self, path: &PartialPath, expand: &Expand) -> Option<Row> {
+        let row = &self.rows[path.row];
         let arrives = if expand.into {
-            is_node(row.values.get(expand.to), way.end().id)
+            is_node(row.values.get(expand.to), path.end().id)
         } else {
-            matches_node(way.end(), &self.to)
+            matches_node(path.end(), &self.to)
         };
         arrives.then(|| {
             let mut row = row.clone();
-            put_way(expand, Arc::clone(&way.start), way.steps.clone(), &mut row.values);
+            bind_steps(expand, Arc::clone(&path.start), path.steps.clone(), &mut row.values);
             row
         })
     }
 }
 
-/// Puts what was found into a row, in the order of the pattern.
-pub(super) fn put_way(
+/// Binds a path's variables in a row, in the order of the pattern.
+pub(super) fn bind_steps(
     expand: &Expand,
     start: Arc<Node>,
     steps: Vec<(Arc<Relationship>, Arc<Node>)>,

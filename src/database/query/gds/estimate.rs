@@ -13,7 +13,7 @@ use crate::{
     Effect, Error, Identifier, Map, Value,
     executor::{DynContext, NestedStatement},
     procedures::{
-        handler::{Answer, Call},
+        handler::{CallResult, Call},
         options::Options,
         values::{as_integer, count, list, map, text},
     },
@@ -29,7 +29,7 @@ struct Size {
     bytes: usize,
 }
 
-pub(super) async fn of_algorithm(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn of_algorithm(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let request = Request::parse(&step_of(call, session).await?)?;
     let mut size = if let Value::String(name) = &call.arguments[0] {
         let (definition, _) = resolver::find(name, request.job.owner.as_deref(), session).await?;
@@ -46,7 +46,7 @@ pub(super) async fn of_algorithm(call: Call<'_>, session: &mut DynContext<'_>) -
     answer(call, &size, session)
 }
 
-pub(super) async fn of_projection(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn of_projection(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let options = Options::new(call.name(), &call.arguments[2])?;
     let size = size_of_graph(&call.arguments[0], &call.arguments[1], options, session).await?;
     answer(call, &size, session)
@@ -104,7 +104,7 @@ async fn count_of(
     Ok(statement.execute(Map::new(), session).await?.first().and_then(as_integer).unwrap_or(0) as usize)
 }
 
-fn answer(call: Call<'_>, size: &Size, session: &DynContext<'_>) -> Answer {
+fn answer(call: Call<'_>, size: &Size, session: &DynContext<'_>) -> CallResult {
     let readable = readable_bytes(size.bytes);
     let percent = Value::Float(
         (1000.0 * size.bytes as f64 / session.run.context.memory_bytes_max as f64).ceil() / 10.0,

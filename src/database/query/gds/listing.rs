@@ -11,7 +11,7 @@ use crate::{
     Error, LocalTime, TransactionInfo, Value,
     executor::DynContext,
     procedures::{
-        handler::{Answer, Call, Fields, rows},
+        handler::{CallResult, Call, Fields, rows},
         values::{as_integer, failed, text},
     },
 };
@@ -21,7 +21,7 @@ fn optional<'a>(call: &Call<'a>, index: usize) -> Option<&'a str> {
     call.text(index).ok().filter(|text| !text.is_empty())
 }
 
-pub(super) async fn list(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn list(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (view, wanted, mut found) = (session.host()?.catalog().await?, optional(&call, 0), Vec::new());
     let mut definitions =
         Vec::from_iter(view.visible().filter(|graph| wanted.is_none_or(|name| *name == *graph.name)));
@@ -44,12 +44,12 @@ pub(super) async fn list(call: Call<'_>, session: &mut DynContext<'_>) -> Answer
     rows(found)
 }
 
-pub(super) async fn exists(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn exists(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (name, view) = (call.text(0)?, session.host()?.catalog().await?);
     rows([vec![text(name), Value::Boolean(view.find(name, Some(&view.user))?.is_some())]])
 }
 
-pub(super) async fn drop(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn drop(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let names = if let Value::List(names) = &call.arguments[0] { &names[..] } else { &call.arguments[..1] };
     if optional(&call, 2)
         .is_some_and(|database| !database.eq_ignore_ascii_case(&session.run.context.database))
@@ -77,7 +77,7 @@ pub(super) async fn drop(call: Call<'_>, session: &mut DynContext<'_>) -> Answer
     rows(dropped)
 }
 
-pub(super) async fn system_info(_: Call<'_>, _: &mut DynContext<'_>) -> Answer {
+pub(super) async fn system_info(_: Call<'_>, _: &mut DynContext<'_>) -> CallResult {
     rows([["gdsVersion", super::VERSION], ["gdsEdition", "Unlicensed"]].map(|row| row.map(text).to_vec()))
 }
 
@@ -100,7 +100,7 @@ fn row<'a>(
 }
 
 /// The jobs of all nodes, as far as `SHOW TRANSACTIONS` shows them to the user.
-pub(super) async fn progress(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn progress(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let transactions = session.graph.transactions().await?;
     let row = |transaction: &TransactionInfo| {
         let Value::Map(job) = transaction.metadata.get(JobInfo::METADATA_KEY)? else { return None };

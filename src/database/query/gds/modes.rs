@@ -22,7 +22,7 @@ use crate::{
     executor::DynContext,
     meter::MemoryReservation,
     procedures::{
-        handler::{Answer, Call, Fields, rows, with_guard},
+        handler::{CallResult, Call, Fields, rows, with_guard},
         options::Options,
         values::{count, failed, map},
     },
@@ -49,7 +49,7 @@ struct Outcome {
     memory: MemoryReservation,
 }
 
-pub(super) async fn run(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn run(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (name, step, mut stopwatch) =
         (call.text(0)?, step_of(call, session).await?, Stopwatch::start(session)?);
     let request = Request::parse(&step)?;
@@ -131,7 +131,7 @@ pub(super) fn mutate(
     Ok(fields)
 }
 
-fn stream(call: Call<'_>, view: View, output: Output, job: Job) -> Answer {
+fn stream(call: Call<'_>, view: View, output: Output, job: Job) -> CallResult {
     match output {
         Output::Nodes(values) => {
             let width = call.procedure.columns.len();

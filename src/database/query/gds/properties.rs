@@ -13,7 +13,7 @@ use crate::{
     Error, Value, excerpt,
     executor::DynContext,
     procedures::{
-        handler::{Answer, Call, Fields, rows, with_guard},
+        handler::{CallResult, Call, Fields, rows, with_guard},
         options::{Options, names_of},
         values::{as_integer, count, failed, items_of, list, map, text, texts},
     },
@@ -68,7 +68,7 @@ fn nodes_having(graph: &NamedGraph, keys: &[Name], named: &[Name]) -> Result<Vec
 }
 
 /// `gds.graph.nodeProperty.stream` and `gds.graph.nodeProperties.stream`
-pub(super) async fn stream_nodes(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn stream_nodes(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (keys, mut options, has_key) =
         (names(&call, 1)?, options(&call)?, call.name().contains("Properties"));
     let lists_labels = options.boolean("listNodeLabels", false)?;
@@ -91,7 +91,7 @@ pub(super) async fn stream_nodes(call: Call<'_>, session: &mut DynContext<'_>) -
 }
 
 /// The function `gds.util.nodeProperty`.
-pub(super) async fn node_property(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn node_property(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let CachedGraph { graph, .. } = resolver::open(call.text(0)?, None, session).await?;
     let node = as_integer(&call.arguments[1]).and_then(|id| graph.ids.binary_search(&id).ok());
     let node =
@@ -125,7 +125,7 @@ fn relationships(
 }
 
 /// `gds.graph.relationships.stream`, and the same with one or several properties.
-pub(super) async fn stream_relationships(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn stream_relationships(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (has_values, has_key) = (call.arguments.len() == 4, call.name().contains("Properties"));
     let (keys, named) =
         (if has_values { names(&call, 1)? } else { Vec::new() }, names(&call, call.arguments.len() - 2)?);
@@ -151,7 +151,7 @@ pub(super) async fn stream_relationships(call: Call<'_>, session: &mut DynContex
 }
 
 /// `gds.graph.nodeProperties.write`
-pub(super) async fn write_nodes(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn write_nodes(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (keys, targets): (Vec<Name>, Vec<Value>) = (items_of(&call.arguments[1]).iter())
         .flat_map(|item| match item {
             Value::Map(renamed) => Vec::from_iter(crate::Map::clone(renamed)),
@@ -185,7 +185,7 @@ pub(super) async fn write_nodes(call: Call<'_>, session: &mut DynContext<'_>) ->
 }
 
 /// `gds.graph.relationship.write` and `gds.graph.relationshipProperties.write`
-pub(super) async fn write_relationships(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn write_relationships(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (kind, mut keys) = (call.text(1)?, names(&call, 2)?);
     keys.retain(|key| !key.is_empty());
     let ((cached, configuration), mut stopwatch) =
@@ -208,7 +208,7 @@ pub(super) async fn write_relationships(call: Call<'_>, session: &mut DynContext
 }
 
 /// `gds.graph.nodeProperties.drop` and `gds.graph.relationships.drop`
-pub(super) async fn drop_part(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn drop_part(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (name, mut options) =
         (call.text(0)?, Options::new(call.name(), call.arguments.get(2).unwrap_or(&Value::Null))?);
     let (job, must_exist) = (

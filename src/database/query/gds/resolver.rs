@@ -213,7 +213,7 @@ pub(super) async fn append(
     step: Step,
     session: &mut DynContext<'_>,
 ) -> Result<Fields, Error> {
-    // Each lost round was won by another step.
+    // An attempt fails only if a concurrent step has succeeded.
     loop {
         let (mut definition, erasure) = find(name, owner, session).await?;
         let before = materialize(&definition, erasure, session).await?;

@@ -13,7 +13,7 @@ use crate::{
     procedures::values::failed,
 };
 
-/// The surroundings of a transaction.
+/// The services of the node that runs a transaction.
 #[expect(missing_docs, reason = "not a part of the public API")]
 pub trait ProcedureHost: Send {
     /// The named graphs, with every change that was acknowledged before the call.
@@ -48,7 +48,7 @@ pub trait ProcedureHost: Send {
     /// Threads for an algorithm, and how many of them can run at once. A job is listed until they are dropped.
     fn executor(&self, job: Option<JobInfo>) -> (Arc<dyn Executor>, usize);
 
-    /// What tells the database from all others, and when its history began, in ISO 8601, if that is known.
+    /// The database's unique id and, if it is known, the start of its history in ISO 8601.
     fn database_origin(&mut self) -> BoxFuture<'_, (String, Option<String>)>;
 
     /// The time since 1970.

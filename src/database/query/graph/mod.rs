@@ -36,10 +36,10 @@ use super::{
 };
 use crate::databases::{DatabaseCommand, DatabaseInfo, RoleGrant};
 
-/// What a statement works on: one transaction, which sees one state of the graph and what it has changed itself.
+/// One transaction's view of the graph: a snapshot with the transaction's own writes.
 ///
-/// Reads take many questions at once, since each call may cost a round trip to other machines. Answers come in pages: where a
-/// page says that there is more, the same question is asked again behind it.
+/// Reads are batched, since each call may cost a network round trip. Results come in pages: if a page has a resume token, the caller
+/// repeats the request with it.
 pub trait Graph: Send {
     /// Nodes that pass a filter.
     fn scan_nodes(
@@ -59,12 +59,12 @@ pub trait Graph: Send {
         sorted_scan::select_page(self, filter, after, count)
     }
 
-    /// Whether nodes lie on other machines, so that it pays to send a [`Fragment`] there.
+    /// Whether the graph is distributed, so that pushing a [`Fragment`] down pays off.
     fn is_spread(&self) -> bool {
         false
     }
 
-    /// Nodes with these labels, or what a fragment has made of them where they are.
+    /// The nodes with these labels, or the rows of a fragment that the partitions have applied to them.
     fn scan_through(
         &mut self,
         labels: &[Arc<str>],
@@ -78,7 +78,7 @@ pub trait Graph: Send {
         }
     }
 
-    /// About how many there are, where that is known. It decides where a pattern is begun, never what is found.
+    /// An estimated count, if one is known. It affects only the plan, never the result.
     fn estimate(&self, _counted: Counted<'_>) -> Option<u64> {
         None
     }
@@ -88,7 +88,7 @@ pub trait Graph: Send {
         None
     }
 
-    /// Why there is no projection, where that is not a passing state. `EXPLAIN` shows it.
+    /// Why there is no projection, unless the cause is transient. `EXPLAIN` shows it.
     fn why_no_projection(&self) -> Option<&'static str> {
         None
     }
@@ -96,7 +96,7 @@ pub trait Graph: Send {
     /// A plan would be faster if later projections had these indexes.
     fn want_indexes(&self, _keys: &[IndexKey]) {}
 
-    /// Whether the transaction has to be told what a statement reads from the projection.
+    /// Whether a statement must report its reads of the projection.
     fn records_reads(&self) -> bool {
         false
     }
@@ -110,7 +110,7 @@ pub trait Graph: Send {
         None
     }
 
-    /// What procedures need beyond the transaction, if there is a node around it.
+    /// The services that procedures need beyond the transaction, if it runs on a node.
     #[doc(hidden)]
     fn procedure_host(&mut self) -> Option<&mut dyn ProcedureHost> {
         None
@@ -161,22 +161,22 @@ pub trait Graph: Send {
         async { Ok(vec![Termination::not_found(); ids.len()]) }
     }
 
-    /// Lets time pass, for `apoc.util.sleep`.
+    /// Sleeps, for `apoc.util.sleep`.
     fn sleep(&mut self, _duration: Duration) -> impl Future<Output = Result<(), Failure>> + Send {
         let message = "This graph has no timer: leave out apoc.util.sleep".to_owned();
         async { Err(Failure { code: Error::PROCEDURE_FAILED, message }) }
     }
 
-    /// A statement begins that may write.
+    /// Called before a statement that may write.
     fn expect_changes(&mut self) {}
 
-    /// Such a statement has made all its changes. It fails if this does.
+    /// Called after such a statement's last write. An error fails the statement.
     fn end_changes(&mut self) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Ok(()) }
     }
 
-    /// Commits what was changed, and goes on as a new transaction. Returns false where another transaction was in the way: then
-    /// the changes are gone, and can be made again.
+    /// Commits the writes, and continues as a new transaction. Returns false after a conflict, which discards the writes so that the batch
+    /// can be retried.
     fn commit_batch(&mut self) -> impl Future<Output = Result<bool, Failure>> + Send {
         async { Err(Failure::no_batches()) }
     }
@@ -233,19 +233,19 @@ pub trait Graph: Send {
         self.scan_relationships(kinds, after)
     }
 
-    /// Nodes by name, in the same order. `None`: there is none, or it was deleted.
+    /// Nodes by id, in the same order. `None`: the node does not exist.
     fn nodes(
         &mut self,
         ids: &[NodeId],
     ) -> impl Future<Output = Result<Vec<Option<Arc<Node>>>, Failure>> + Send;
 
-    /// Relationships by name, likewise.
+    /// Relationships by id, likewise.
     fn relationships(
         &mut self,
         ids: &[RelationshipId],
     ) -> impl Future<Output = Result<Vec<Option<Arc<Relationship>>>, Failure>> + Send;
 
-    /// The same, where the node that each leaves is known.
+    /// The same, with the start node of each.
     fn relationships_from(
         &mut self,
         ids: &[(NodeId, RelationshipId)],
@@ -288,14 +288,14 @@ pub trait Graph: Send {
         self.expand(expansion, after)
     }
 
-    /// Creates a node. It has a name from now on, which it keeps.
+    /// Creates a node with a permanent id.
     fn create_node(
         &mut self,
         labels: BTreeSet<Arc<str>>,
         properties: Map,
     ) -> impl Future<Output = Result<Arc<Node>, Failure>> + Send;
 
-    /// Creates a relationship between two nodes that are there.
+    /// Creates a relationship between two existing nodes.
     fn create_relationship(
         &mut self,
         kind: Arc<str>,
@@ -320,18 +320,18 @@ pub trait Graph: Send {
     fn delete_relationship(&mut self, id: RelationshipId)
     -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Deletes a node that has no relationships any more: the statement has looked.
+    /// Deletes a node. The statement has checked that it has no relationships.
     fn delete_node(&mut self, id: NodeId) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// What statements are planned by: indexes, and what else finds nodes. Every statement asks for it.
+    /// The schema that the planner needs: indexes and other access paths. Every statement calls this.
     fn schema(&mut self) -> impl Future<Output = Result<Schema, Failure>> + Send;
 
-    /// The same, with all names. Few statements ask for them: they may take a look at everything there is.
+    /// The schema with all labels, types and property names. It may need a full scan, so few statements call it.
     fn contents(&mut self) -> impl Future<Output = Result<Schema, Failure>> + Send {
         self.schema()
     }
 
-    /// Changes indexes and constraints. Tells whether that made a difference.
+    /// Changes indexes and constraints. Returns whether anything changed.
     fn change_schema(&mut self, change: SchemaChange) -> impl Future<Output = Result<bool, Failure>> + Send;
 
     /// The indexes and constraints on relationships. Their label is a type.
@@ -377,7 +377,7 @@ pub trait Graph: Send {
         async { Ok(true) }
     }
 
-    /// Adds one of those, and tells whether that made a difference. They share the names of other indexes, and are dropped like them.
+    /// Creates one of those, and returns whether anything changed. They share the names of other indexes, and are dropped like them.
     fn create_search_index(
         &mut self,
         index: SearchIndex,
@@ -387,13 +387,13 @@ pub trait Graph: Send {
         async { Err(Failure { code: Error::SEMANTIC, message }) }
     }
 
-    /// Has the rest of a statement read the graph as it was at the point in time of its `AS OF`.
+    /// Makes the rest of a statement read the snapshot of its `AS OF`.
     #[doc(hidden)]
     fn read_as_of(&mut self, _moment: &Value) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Err(Failure::no_history()) }
     }
 
-    /// What the statement's client should know of its reads and calls.
+    /// The notifications that the statement's reads and calls have caused.
     #[doc(hidden)]
     fn take_notifications(&mut self) -> Vec<crate::Notification> {
         Vec::new()
@@ -429,7 +429,7 @@ pub trait Graph: Send {
         async { Ok(Vec::new()) }
     }
 
-    /// Changes users. Tells whether that makes a difference.
+    /// Changes users. Returns whether anything changed.
     fn change_users(&mut self, _command: UserCommand) -> impl Future<Output = Result<bool, Failure>> + Send {
         async { Err(Failure { code: Error::SEMANTIC, message: "This graph has no users".into() }) }
     }
@@ -455,7 +455,7 @@ pub trait Graph: Send {
         "community".into()
     }
 
-    /// Changes databases. Tells whether that makes a difference.
+    /// Changes databases. Returns whether anything changed.
     #[doc(hidden)]
     fn change_databases(
         &mut self,
@@ -470,10 +470,10 @@ pub trait Graph: Send {
     }
 }
 
-/// Why the graph does not answer. A statement ends with it.
+/// An error of the graph, which ends the statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What a Neo4j driver is told: it decides by that whether to try again.
+    /// Neo4j's status code. Drivers decide by it whether to retry.
     pub code: &'static str,
     /// What, where, and what to do next.
     pub message: String,
@@ -484,7 +484,7 @@ impl Failure {
         Self { code: Error::SEMANTIC, message: "This graph keeps no history".into() }
     }
 
-    /// A transaction is not that of one statement, and cannot be committed by it.
+    /// The error for batches inside an explicit transaction, which a statement cannot commit.
     #[doc(hidden)]
     pub fn no_batches() -> Self {
         // Libraries look for the words "tried to execute in an explicit transaction", and then repeat the statement by itself.

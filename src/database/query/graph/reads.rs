@@ -17,7 +17,7 @@ pub enum Read {
     Relationships(Vec<Arc<str>>),
 }
 
-/// What a planner wants to know the number of.
+/// The subject of a cardinality estimate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counted<'a> {
     /// Nodes with this label.
@@ -26,32 +26,32 @@ pub enum Counted<'a> {
     Relationships(&'a str),
 }
 
-/// Which nodes are wanted.
+/// A filter on the labels and properties of nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeFilter {
     /// All of these labels.
     pub labels: Vec<Arc<str>>,
-    /// These properties, equal to these values as Cypher's `=` has it. None is null.
+    /// Properties that must equal these values under Cypher's `=`. No value is null.
     pub equal: Vec<(Arc<str>, Value)>,
 }
 
-/// Some answers, and whether there are more.
+/// One page of results.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Page<T> {
-    /// The answers.
+    /// The results.
     pub items: Vec<T>,
     /// Where the next page begins. `None`: this is the last one.
     pub resume: Option<Vec<u8>>,
 }
 
-/// Which relationships of a node.
+/// The direction of a node's relationships.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Those that leave it.
+    /// Outgoing.
     Out,
-    /// Those that enter it.
+    /// Incoming.
     In,
-    /// All. One that leads from a node to itself comes once.
+    /// Both. A self-loop is returned once.
     Both,
 }
 
@@ -73,16 +73,16 @@ impl Direction {
     }
 }
 
-/// Relationships that are wanted.
+/// A request for the relationships of some nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expansion {
-    /// Of these nodes.
+    /// The nodes to expand.
     pub from: Vec<NodeId>,
-    /// In this direction.
+    /// The direction.
     pub direction: Direction,
-    /// Of these types, or of any where none is named.
+    /// The types. Empty: any.
     pub kinds: Vec<Arc<str>>,
-    /// Which lead to nodes like these.
+    /// The filter of the far nodes.
     pub to: NodeFilter,
 }
 
@@ -99,10 +99,10 @@ pub struct Unread {
 /// One step from a node to the next.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Hop {
-    /// From which node: its place in [`Expansion::from`].
+    /// The index of the near node in [`Expansion::from`].
     pub from: usize,
-    /// What leads there.
+    /// The relationship.
     pub relationship: Arc<Relationship>,
-    /// The node there.
+    /// The far node.
     pub node: Arc<Node>,
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::Failure;
 use crate::value::{Node, Value};
 
-/// What the graph knows of its contents.
+/// A graph's names, indexes and constraints.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Schema {
     /// All labels that nodes have.
@@ -20,25 +20,25 @@ pub struct Schema {
     pub finds_any_value: bool,
 }
 
-/// Finds nodes of one label by the values of properties.
+/// An index or constraint on the properties of one label.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Index {
     /// Its name.
     pub name: Arc<str>,
-    /// Of the nodes with this label.
+    /// The indexed label.
     pub label: Arc<str>,
-    /// By these properties together.
+    /// The indexed properties, as one composite key.
     pub properties: Vec<Arc<str>>,
-    /// No two nodes may have the same values: it is a constraint.
+    /// Whether it is a uniqueness constraint.
     pub is_unique: bool,
-    /// Every node with the label must have these properties: that is a constraint too.
+    /// Whether it is an existence constraint.
     pub is_required: bool,
-    /// How much of the graph it covers by now, from 0 to 1. A constraint holds when that is 1.
+    /// The progress of its build, from 0 to 1. A constraint holds once that is 1.
     pub progress: f64,
 }
 
 impl Index {
-    /// Whether it forbids anything.
+    /// Whether it is a constraint.
     #[must_use]
     pub fn is_constraint(&self) -> bool {
         self.is_unique || self.is_required
@@ -51,7 +51,7 @@ impl Index {
         node.labels.contains(&self.label).then(|| values.collect()).flatten()
     }
 
-    /// A property that a node must have and has not.
+    /// A required property that a node lacks.
     #[must_use]
     pub fn lacking(&self, node: &Node) -> Option<&str> {
         let lacking = self.properties.iter().find(|name| !node.properties.contains_key(*name));
@@ -60,7 +60,7 @@ impl Index {
 }
 
 impl SchemaChange {
-    /// Whether it makes a difference where there are these.
+    /// Whether the change has an effect, given the existing indexes.
     ///
     /// # Errors
     /// Where it does not, and was meant to.
@@ -101,21 +101,21 @@ impl SchemaChange {
     }
 }
 
-/// What a statement does to the schema.
+/// A change of the schema.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SchemaChange {
     /// Creates an index or constraint.
     Create {
-        /// What it is to be. Its progress says nothing.
+        /// The definition. Its `progress` is ignored.
         index: Index,
-        /// One that is there already is no error.
+        /// `IF NOT EXISTS`.
         if_missing: bool,
     },
     /// Removes it.
     Drop {
         /// Its name.
         name: Arc<str>,
-        /// One that is not there is no error.
+        /// `IF EXISTS`.
         if_there: bool,
     },
 }

@@ -2,10 +2,10 @@
 //!
 //! **Work** is counted in units of about one expression node. At intervals the statement's [`Monitor`] may cancel it.
 //!
-//! **Memory** is charged in two ways. Values are reference-counted and move freely between rows, so a *large* value that the
-//! statement builds is entered into the [`ledger`], which charges it once, for as long as anything refers to it. Everything
-//! else (small values, entities, rows, hash tables) is charged by whoever retains it: an operator through a [`MemoryReservation`], an
-//! expression through a [`ScopedReservation`].
+//! **Memory** is charged in two ways. Values are reference-counted and move freely between rows, so a *large* value that the statement
+//! builds is entered into the [`ledger`], which charges it once, for as long as anything refers to it. Everything else (small values,
+//! entities, rows, hash tables) is charged by its holder: an operator through a [`MemoryReservation`], an expression through a
+//! [`ScopedReservation`].
 
 mod ledger;
 mod reservation;

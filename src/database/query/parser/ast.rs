@@ -1,4 +1,4 @@
-//! The tree of a statement, as it was written.
+//! The abstract syntax tree.
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
@@ -10,7 +10,7 @@ use crate::{
     users::{Operand, UserCommand},
 };
 
-/// A name, and where it stands.
+/// A name and its offset in the text.
 #[derive(Clone, Debug)]
 pub(crate) struct Name {
     pub(crate) text: Arc<str>,
@@ -50,7 +50,7 @@ pub(crate) struct Statement {
     pub(crate) properties: Vec<Arc<str>>,
 }
 
-/// What is wanted of a statement.
+/// Whether a statement is run, explained or profiled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Run,
@@ -236,7 +236,7 @@ pub(crate) enum RemoveItem {
     Labels { entity: Name, labels: Labels },
 }
 
-/// Nodes that relationships connect, one behind the other.
+/// A path pattern: a chain of nodes and relationships.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     pub(crate) at: usize,
@@ -368,7 +368,7 @@ pub(crate) struct Expression {
     pub(crate) kind: ExpressionKind,
 }
 
-/// Operators of one rank are one node, however many there are: a tree is only as deep as its parentheses.
+/// A chain of operators of equal precedence is one node, so a tree is only as deep as its parentheses.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ExpressionKind {
     Literal(Value),
@@ -480,7 +480,6 @@ pub(crate) enum Comparison {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
     Add,
-    /// `||`: joins two texts or two lists.
     Subtract,
     Multiply,
     Divide,
@@ -509,7 +508,7 @@ pub(crate) enum TextTest {
     Matches,
 }
 
-/// Two parts of a statement are equal if they say the same, wherever they stand.
+/// Implements an equality that ignores positions in the text.
 macro_rules! equal_by {
     ($type:ty: $($field:ident),+) => {
         impl PartialEq for $type {
@@ -598,7 +597,7 @@ impl Query {
 }
 
 impl Expression {
-    /// Whether it, or anything in it, is so. Subqueries and patterns are not looked into.
+    /// Whether it or any subexpression passes a test. Subqueries and patterns are not searched.
     pub(crate) fn any(&self, is_so: &dyn Fn(&Self) -> bool) -> bool {
         let mut found = is_so(self);
         self.kind.each_child(&mut |child| found = found || child.any(is_so));
@@ -607,7 +606,7 @@ impl Expression {
 }
 
 impl ExpressionKind {
-    /// Visits what it is made of. Subqueries and patterns are worlds of their own.
+    /// Visits its operands, but not those inside subqueries and patterns.
     pub(crate) fn each_child(&self, visit: &mut dyn FnMut(&Expression)) {
         match self {
             Self::Literal(_) | Self::Variable(_) | Self::Parameter(_) | Self::CountStar => {}

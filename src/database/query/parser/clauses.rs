@@ -93,7 +93,7 @@ impl Cursor<'_> {
         Ok(ClauseKind::Match { is_optional, patterns, condition: self.condition()? })
     }
 
-    /// `USING INDEX n:Label(name)`: Neo4j's planner takes advice. This one finds the same by itself.
+    /// Skips a planner hint such as `USING INDEX n:Label(name)`. This planner needs none.
     fn hint(&mut self) -> Result<(), Error> {
         if self.eat_words(&["JOIN", "ON"]) {
             return self.list(|cursor| cursor.name("a variable")).map(|_| ());

@@ -1,4 +1,4 @@
-//! Walks over the tokens of a statement.
+//! The token cursor of the recursive-descent parser.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,14 +10,13 @@ use super::{
     lexer::{Token, before_password, tokens},
 };
 
-/// Rules inside one another: an operand in parentheses takes two.
+/// The nesting limit of grammar rules. An operand in parentheses takes two levels.
 const DEPTH_MAX: usize = 2 * EXPRESSION_NESTING_MAX + 2;
 
-/// What clauses inside others count for: reading, planning and running them takes the stack of so many expressions.
+/// Nested clauses count as this many expression levels, for the stack that parsing, planning and running them use.
 const CLAUSES_HEIGHT: usize = 5;
 
-/// How often more than there are tokens an expression may begin: where two readings are tried, nesting could double the work
-/// each time.
+/// Attempts to parse an expression beyond one for each token. With backtracking, each level of nesting could double the work.
 const ATTEMPTS_SPARE: usize = 50_000;
 
 /// The tree of one statement.
@@ -55,7 +54,7 @@ pub(super) struct Cursor<'a> {
     depth: usize,
     deepest: usize,
     is_too_deep: bool,
-    /// Of the expressions so far: what is built around them is taller.
+    /// The greatest height of the expressions so far.
     pub(super) tallest: usize,
     attempts_left: usize,
     /// In `[n IN list WHERE n:A | n.name]` the bar is no part of the labels.
@@ -235,7 +234,7 @@ impl Cursor<'_> {
         if keywords.iter().any(|keyword| self.is_word(keyword)) { None } else { self.name("").ok() }
     }
 
-    /// Items between commas, at least one.
+    /// Parses one or more items, separated by commas.
     pub(super) fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, Error>,
@@ -258,9 +257,9 @@ impl Cursor<'_> {
         result
     }
 
-    /// Reads something that may be in itself.
+    /// Parses a recursive rule, within the depth limit.
     pub(super) fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
-        // Where one reading is too deep, no other one needs to be tried.
+        // Once one alternative is too deep, no other is tried.
         self.is_too_deep |= self.depth >= DEPTH_MAX;
         if self.is_too_deep {
             return Err(self.too_deep());
@@ -277,7 +276,7 @@ impl Cursor<'_> {
         result
     }
 
-    /// Reads it in one way, and leaves everything as it was if that fails.
+    /// Tries one alternative, and backtracks if it fails.
     pub(super) fn attempt<T>(
         &mut self,
         rule: impl FnOnce(&mut Self) -> Result<T, Error>,
@@ -311,7 +310,7 @@ impl Cursor<'_> {
         Ok(Expression { at, height, kind })
     }
 
-    /// Reads something, and says how tall the expressions in it are.
+    /// Parses something, and also returns the height of its expressions.
     pub(super) fn measured<T>(
         &mut self,
         rule: impl FnOnce(&mut Self) -> Result<T, Error>,

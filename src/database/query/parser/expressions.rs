@@ -1,4 +1,4 @@
-//! Operators, by rank.
+//! Parses operators by precedence climbing.
 
 use super::{
     super::{error::Error, value::Value},
@@ -7,7 +7,7 @@ use super::{
     lexer::Token,
 };
 
-/// How strongly an operator binds.
+/// An operator's precedence.
 type Rank = u8;
 
 const OR: Rank = 1;
@@ -40,9 +40,9 @@ impl Cursor<'_> {
         self.nested(|cursor| cursor.operators(OR))
     }
 
-    /// Operands that operators of this rank or above connect.
+    /// Parses operands that are joined by operators of at least this precedence.
     ///
-    /// What may be in itself is read by small functions: a deep statement needs the stack of all of them at once.
+    /// The recursive functions are kept small, since a deep statement has all their frames on the stack at once.
     fn operators(&mut self, lowest: Rank) -> Result<Expression, Error> {
         let at = self.offset();
         let left = self.operand(lowest)?;

@@ -1,4 +1,4 @@
-//! Cuts a statement into tokens.
+//! The lexer.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use super::super::{error::Error, notification::NameKind};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
-    /// A name or a keyword: which one, only its place tells.
+    /// A name or a keyword. Only the parser can tell which.
     Word(Arc<str>),
     /// A name between backticks, which is no keyword.
     Quoted(Arc<str>),
-    /// Without its sign. The largest is only allowed behind a minus.
+    /// The magnitude. The largest is valid only after a minus.
     Integer(u64),
     Float(f64),
-    /// Begins like a number, and is none.
+    /// A malformed number.
     BadNumber,
     Text(Arc<str>),
     Parameter(Arc<str>),
@@ -341,7 +341,7 @@ impl<'a> Lexer<'a> {
             }
         };
         let mut code = self.hexadecimal(digits);
-        // JSON and Java write characters beyond the first 65,536 as two halves.
+        // JSON and Java write characters beyond the first 65,536 as surrogate pairs.
         if let Some(high @ 0xd800..0xdc00) = code
             && self.rest().starts_with("\\u")
         {
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_names() {
+    fn errors_have_names() {
         for (text, detail) in [
             ("9223372036854775809", "IntegerOverflow"),
             ("1e999", "FloatingPointOverflow"),

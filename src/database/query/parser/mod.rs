@@ -1,7 +1,7 @@
-//! From text to a tree.
+//! A recursive-descent parser for Cypher.
 //!
-//! [`lexer`] cuts a statement into tokens, [`cursor`] walks over them, and the other files have a function for each rule of
-//! the grammar. The tree says what was written; what names mean is found out in `binder`.
+//! [`lexer`] splits a statement into tokens, [`cursor`] walks over them, and the other files have a function for each rule of the grammar.
+//! Names are resolved later, in `binder`.
 
 pub(crate) mod ast;
 mod clauses;

@@ -87,7 +87,7 @@ impl Cursor<'_> {
         Err(Error::syntax("UnexpectedSyntax", at, message))
     }
 
-    /// A pattern with at least one relationship: what it takes to be a condition.
+    /// A pattern with at least one relationship, as a pattern predicate requires.
     pub(super) fn connected_pattern(&mut self) -> Result<Pattern, Error> {
         let pattern = self.chain()?;
         if pattern.steps.is_empty() { Err(self.unexpected("a relationship")) } else { Ok(pattern) }
@@ -205,7 +205,7 @@ impl Cursor<'_> {
         Ok(pattern)
     }
 
-    /// The newer way to say how many, behind the arrow: `+`, `*`, `{2}`, `{2,}`, `{,3}` or `{2,3}`.
+    /// A quantifier after the arrow: `+`, `*`, `{2}`, `{2,}`, `{,3}` or `{2,3}`.
     fn repetition(&mut self) -> Result<Option<Length>, Error> {
         if self.eat("+") {
             return Ok(Some(Length { min: 1, max: None }));

@@ -1,4 +1,4 @@
-//! What operators connect: literals, names, calls, lists, and what is in parentheses.
+//! Primary expressions: literals, names, calls, lists and parentheses.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::{
     lexer::Token,
 };
 
-/// Reads an expression whose first word stands at a place.
+/// Parses an expression whose first word is at an offset.
 type Rule<C> = fn(&mut C, usize) -> Result<Expression, Error>;
 
 impl Cursor<'_> {
@@ -207,16 +207,16 @@ impl Cursor<'_> {
     fn parentheses(&mut self) -> Result<Expression, Error> {
         let at = self.offset();
         let pattern = self.attempt(|cursor| cursor.measured(Self::connected_pattern));
-        let mistake = match pattern {
+        let pattern_error = match pattern {
             Ok((pattern, below)) => {
                 return self.node_above(below, at, ExpressionKind::Pattern(pattern.into()));
             }
-            Err(mistake) => mistake,
+            Err(pattern_error) => pattern_error,
         };
         self.expect("(")?;
         let inner = self.unbarred(Self::expression).and_then(|inner| self.expect(")").map(|()| inner));
-        // Of the two readings, the one that got further is what was meant.
-        inner.map_err(|other| if mistake_offset(&mistake) > mistake_offset(&other) { mistake } else { other })
+        // Reports the error of the alternative that got further.
+        inner.map_err(|other| if error_offset(&pattern_error) > error_offset(&other) { pattern_error } else { other })
     }
 
     /// A list, or a comprehension.
@@ -317,7 +317,7 @@ impl Cursor<'_> {
         self.with_bar(true, rule)
     }
 
-    /// Reads what has an end of its own.
+    /// Parses something with a closing delimiter of its own.
     pub(super) fn unbarred<T>(
         &mut self,
         rule: impl FnOnce(&mut Self) -> Result<T, Error>,
@@ -337,6 +337,6 @@ impl Cursor<'_> {
     }
 }
 
-fn mistake_offset(error: &Error) -> usize {
+fn error_offset(error: &Error) -> usize {
     error.position.map_or(0, |position| position.offset)
 }

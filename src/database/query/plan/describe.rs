@@ -1,4 +1,4 @@
-//! A plan in words, for EXPLAIN and PROFILE.
+//! Plan descriptions for `EXPLAIN` and `PROFILE`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,7 +23,7 @@ const VARIABLES_MAX: usize = 32;
 /// An operator of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// What it is called.
+    /// The operator's name.
     pub operator: &'static str,
     /// What it works on and, after a `⇒`, the variables of its rows. After a `≈` follow the estimated rows, where the graph
     /// has statistics.
@@ -32,7 +32,7 @@ pub struct Description {
     pub depth: usize,
     /// With PROFILE: the rows that it passed on.
     pub rows: Option<u64>,
-    /// With PROFILE: what it asked of the graph, and what it got.
+    /// With `PROFILE`: its requests to the graph, and their results.
     pub hits: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Expressions without names.
+//! Bound expressions, in which slots replace names.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,8 +11,7 @@ use super::{
     Slot,
 };
 
-/// An expression that a row's values, the parameters and nothing else decide. What asks the graph is done by operators
-/// before it.
+/// An expression that depends only on its row and the parameters. Earlier operators do all graph reads.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Expr {
     Constant(Value),
@@ -78,7 +77,7 @@ pub(crate) enum Expr {
     },
 }
 
-/// What a map projection takes along.
+/// An entry of a map projection.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ProjectedEntry {
     All,

@@ -1,10 +1,9 @@
-//! What a statement does: operators, one behind the other.
+//! Query plans: sequences of operators.
 //!
 //! The binder writes a plan in which each MATCH is still a [`Pattern`]. The [`Planner`] replaces those by operators that read the
 //! graph, once it is known which labels and indexes there are.
 //!
-//! A row is a list of values. Names are gone: each variable has a *slot*, its place in the row. Rows only grow, until a
-//! projection makes new ones.
+//! A row is a list of values. Each variable has a *slot*, its index in the row. Rows only grow, until a projection makes new ones.
 
 mod benefit;
 mod describe;
@@ -63,13 +62,13 @@ use super::{
     schema_command::SchemaCommand,
 };
 
-/// A value's place in a row.
+/// A value's index in a row.
 pub(crate) type Slot = usize;
 
 /// Names of properties, and what they equal or become.
 pub(crate) type Properties = Vec<(Arc<str>, Expr)>;
 
-/// Operators, the first of which gets the rows to begin with.
+/// A pipeline of operators. The first one gets the input rows.
 pub(crate) type Plan = Vec<Operator>;
 
 #[derive(Clone, Debug)]
@@ -77,7 +76,7 @@ pub(crate) enum Operator {
     /// Finds a pattern. Never runs: the planner replaces it.
     Match(Pattern),
 
-    /// The nodes that are like this, which is the same for all rows.
+    /// Scans the nodes that pass a filter, which is the same for all rows.
     ScanNodes {
         slot: Slot,
         labels: Vec<Arc<str>>,
@@ -86,7 +85,7 @@ pub(crate) enum Operator {
         /// They come in the order of their identities.
         is_sorted: bool,
     },
-    /// What a fragment makes of the nodes with some labels. Only a statement begins with it.
+    /// Gathers the rows of a fragment over the nodes with some labels. It can only be a statement's first operator.
     Gather(Gather),
     /// For each row, the nodes with its values: equal to all of some, and to one of a list.
     SeekNodes {
@@ -114,19 +113,19 @@ pub(crate) enum Operator {
     },
     /// For each row, all relationships of these types, with both their ends.
     ScanRelationships(Expand),
-    /// One step from a node that is known.
+    /// One hop from a bound node.
     Expand(Expand),
-    /// Many steps.
+    /// A variable-length expansion.
     ExpandMany {
         expand: Expand,
         length: Length,
     },
-    /// The fewest steps between two nodes that are known.
+    /// The shortest paths between two bound nodes.
     ShortestPath(Box<ShortestPath>),
     PathSearch(Box<PathSearch>),
     /// The nodes that a known relationship connects.
     Endpoints(Expand),
-    /// The node that a relationship leaves, or the one it enters.
+    /// The start node or the end node of a relationship.
     FindEndpoint {
         relationship: Expr,
         slot: Slot,
@@ -161,19 +160,19 @@ pub(crate) enum Operator {
         names: Names,
     },
     Distinct(Vec<Slot>),
-    /// Sorts. With a limit it remembers no more rows than that.
+    /// Sorts. With a limit it is a top-k.
     Sort {
         keys: Vec<SortKey>,
         limit: Option<Expr>,
     },
     Skip(Expr),
-    /// Lets some rows pass. Where an operator before it writes, it takes the others, too, and drops them.
+    /// `LIMIT`. If an earlier operator writes, it consumes and drops the remaining rows.
     Limit {
         count: Expr,
         exhausts: bool,
     },
 
-    /// Rows for which the plan finds nothing stay, with nothing in these slots.
+    /// A left outer join: rows without a match stay, with null in these slots.
     Optional {
         plan: Plan,
         slots: Vec<Slot>,
@@ -200,7 +199,7 @@ pub(crate) enum Operator {
         slot: Slot,
         plan: Plan,
     },
-    /// Puts into a slot what the plan finds for a row.
+    /// Puts the result of a subquery expression into a slot.
     Rollup {
         plan: Plan,
         kind: Rollup,
@@ -225,7 +224,7 @@ pub(crate) enum Operator {
     },
     /// Runs a plan for so many rows at a time, each time in a transaction of its own.
     Batches(Batches),
-    /// What any of the plans finds.
+    /// The union of the plans' rows.
     Union(Vec<(Plan, Names)>),
     Procedure {
         procedure: Arc<Procedure>,
@@ -249,7 +248,7 @@ pub(crate) enum Operator {
 pub(crate) struct Gather {
     pub(crate) labels: Vec<Arc<str>>,
     pub(crate) fragment: Fragment,
-    /// What the fragment's parameters are worth.
+    /// The values of the fragment's parameters.
     pub(crate) parameters: Properties,
     /// Where its columns go.
     pub(crate) slots: Vec<Slot>,
@@ -312,10 +311,10 @@ impl Consumer {
     }
 }
 
-/// How nodes are found.
+/// An access path for nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Access {
-    /// All of them, one after the other.
+    /// A full scan.
     All,
     /// By label.
     Label,
@@ -323,7 +322,7 @@ pub(crate) enum Access {
     Value,
     /// By an index, which has this name.
     Index(Arc<str>),
-    /// By the index of a constraint: there is one at most.
+    /// By the index of a uniqueness constraint, so at most one node matches.
     Unique(Arc<str>),
 }
 
@@ -333,7 +332,7 @@ impl Access {
         if index.is_unique { Self::Unique(name) } else { Self::Index(name) }
     }
 
-    /// Whether values are found without looking at others.
+    /// Whether values are found without a scan.
     pub(crate) fn is_direct(&self) -> bool {
         matches!(self, Self::Value | Self::Index(_) | Self::Unique(_))
     }
@@ -353,14 +352,14 @@ pub(crate) struct Expand {
     pub(crate) kinds: Vec<Arc<str>>,
     /// What the relationship's properties equal.
     pub(crate) properties: Properties,
-    /// What the node there is like.
+    /// The filter of the far node.
     pub(crate) labels: Vec<Arc<str>>,
     pub(crate) equal: Properties,
     /// Relationships of the same pattern: none is found twice.
     pub(crate) others: Vec<Slot>,
-    /// What holds for each step of many, so that no way is followed in vain.
+    /// Conditions on each step of a variable-length pattern, which prune paths early.
     pub(crate) each: Vec<StepCondition>,
-    /// Where the way goes that many steps took. Its order is that of the pattern.
+    /// The slot of a variable-length pattern's path, in the order of the pattern.
     pub(crate) route: Option<Slot>,
     /// Whether `relationship` gets a list.
     pub(crate) is_list: bool,
@@ -368,9 +367,10 @@ pub(crate) struct Expand {
     pub(crate) is_reversed: bool,
     /// The relationship comes from a scan, so it is not null and has the right type.
     pub(crate) is_scanned: bool,
-    /// Of many steps: one path to each end is enough.
+    /// Variable length: one path to each end is enough.
     pub(crate) is_reachability: bool,
-    /// Of many steps: paths come by length, and then by the identities of their relationships from `from` on. One shortest path is the first.
+    /// Variable length: paths come by length, and then by the identities of their relationships from `from` on. One shortest path is the
+    /// first.
     pub(crate) is_sorted: bool,
     /// `None`: all rows, and all of each.
     pub(crate) wanted: Option<Wanted>,
@@ -378,13 +378,13 @@ pub(crate) struct Expand {
     pub(crate) unread: Unread,
 }
 
-/// What a condition on a whole path, like `all(r IN relationships(p) WHERE r.open)`, says of its parts.
+/// The per-step form of a condition on a whole path, like `all(r IN relationships(p) WHERE r.open)`.
 #[derive(Clone, Debug)]
 pub(crate) struct StepCondition {
     /// Where the condition looks for the relationship or node.
     pub(crate) slot: Slot,
     pub(crate) condition: Expr,
-    /// What it must be.
+    /// The required truth value.
     pub(crate) truth: bool,
     /// Of the nodes, not of the relationships.
     pub(crate) is_of_nodes: bool,
@@ -410,7 +410,7 @@ pub(crate) struct SortKey {
     pub(crate) is_descending: bool,
 }
 
-/// What remains of the rows of a subquery.
+/// How the rows of a subquery become one value.
 #[derive(Clone, Debug)]
 pub(crate) enum Rollup {
     Exists,
@@ -467,7 +467,7 @@ pub(crate) struct Merge {
     pub(crate) on_match: Vec<SetItem>,
     /// The labels and property names in the pattern.
     pub(crate) sought_names: Arc<BTreeSet<Arc<str>>>,
-    /// What tells rows apart that cannot find what was created for another one. `None`: they may.
+    /// Rows with different values of these cannot match each other's creations. `None`: there is no such key.
     pub(crate) identity: Option<Vec<Expr>>,
 }
 

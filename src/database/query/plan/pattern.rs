@@ -1,4 +1,4 @@
-//! Patterns without names: a small graph that is looked for in the large one.
+//! Bound patterns: the query graph of a `MATCH`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,7 +16,7 @@ pub(crate) struct Pattern {
     pub(crate) nodes: Vec<PatternNode>,
     pub(crate) relationships: Vec<PatternRelationship>,
     pub(crate) paths: Vec<PatternPath>,
-    /// What holds for all of it.
+    /// The conditions on a whole match.
     pub(crate) conditions: Vec<Expr>,
     pub(crate) subqueries: Vec<SubqueryCondition>,
     pub(crate) order: RowOrder,
@@ -65,7 +65,7 @@ pub(crate) struct StepSubquery {
 #[derive(Clone, Debug)]
 pub(crate) struct PatternNode {
     pub(crate) slot: Slot,
-    /// Known before.
+    /// Whether an earlier clause has bound it.
     pub(crate) is_bound: bool,
     pub(crate) labels: Vec<Arc<str>>,
     pub(crate) equal: Properties,
@@ -74,7 +74,7 @@ pub(crate) struct PatternNode {
 #[derive(Clone, Debug)]
 pub(crate) struct PatternRelationship {
     pub(crate) slot: Slot,
-    /// Known before.
+    /// Whether an earlier clause has bound it.
     pub(crate) is_bound: bool,
     /// The node to its left, by its place in the pattern's nodes.
     pub(crate) left: usize,
@@ -85,7 +85,7 @@ pub(crate) struct PatternRelationship {
     pub(crate) properties: Properties,
     /// `None`: one relationship, not a list of them.
     pub(crate) length: Option<Length>,
-    /// Where the way goes that a list of relationships took.
+    /// The slot of a variable-length relationship's path.
     pub(crate) route: Option<Slot>,
     pub(crate) shortest: Option<Shortest>,
     /// Unlike `shortestPath()`, `SHORTEST` finds a path from a node back to itself.

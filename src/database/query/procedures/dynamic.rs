@@ -1,7 +1,7 @@
 //! Procedures that run a statement from a text, in the caller's transaction.
 
 use super::{
-    handler::{Answer, Call, RowSource, Rows, rows, with_guard},
+    handler::{CallResult, Call, RowSource, Rows, rows, with_guard},
     values::map,
 };
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// `apoc.cypher.run`
-pub(super) async fn run(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn run(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let parameters = if let Value::Map(given) = &call.arguments[1] { Map::clone(given) } else { Map::new() };
     let text = import(&mut parameters.keys().map(|name| &**name), "$") + call.text(0)?;
     let statement = NestedStatement::parse(&text, Effect::Read, &session.run)?;
@@ -39,7 +39,7 @@ impl RowSource for Maps {
 }
 
 /// `db.index.vector.createNodeIndex`
-pub(super) async fn create_vector_index(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn create_vector_index(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (label, key) = (Identifier(call.text(1)?), Identifier(call.text(2)?));
     let text =
         format!("CREATE VECTOR INDEX $name FOR (n:{label}) ON (n.{key}) OPTIONS {{indexConfig: $config}}");

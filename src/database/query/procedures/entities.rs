@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::{
-    handler::{Answer, Call, rows},
+    handler::{CallResult, Call, rows},
     values::{as_integer, failed, items_of},
 };
 use crate::{
     EntityKind, Error, NodeId, RelationshipId, Value, eval::kind_name, excerpt, executor::DynContext, show,
 };
 
-pub(super) async fn nodes(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn nodes(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     rows(resolve(EntityKind::Node, &call.arguments[0], session).await?.into_iter().map(|node| vec![node]))
 }
 
-pub(super) async fn relationships(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn relationships(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     rows(
         resolve(EntityKind::Relationship, &call.arguments[0], session)
             .await?

@@ -14,9 +14,9 @@ pub(crate) type Rows = Vec<Vec<Value>>;
 /// Values by the names of their columns.
 pub(crate) type Fields = Vec<(&'static str, Value)>;
 
-pub(crate) type Answer = Result<Box<dyn RowSource>, Error>;
+pub(crate) type CallResult = Result<Box<dyn RowSource>, Error>;
 
-pub(crate) type Handler = for<'a> fn(Call<'a>, &'a mut DynContext<'_>) -> BoxFuture<'a, Answer>;
+pub(crate) type Handler = for<'a> fn(Call<'a>, &'a mut DynContext<'_>) -> BoxFuture<'a, CallResult>;
 
 /// Makes a [`Handler`] of an asynchronous function.
 macro_rules! handler {
@@ -63,7 +63,7 @@ impl<'a> Call<'a> {
         self.procedure.columns.iter().map(|(column, _)| field(column).unwrap_or(Value::Null)).collect()
     }
 
-    pub(crate) fn one_row(&self, fields: &[(&str, Value)]) -> Answer {
+    pub(crate) fn one_row(&self, fields: &[(&str, Value)]) -> CallResult {
         rows([self.row(fields)])
     }
 }
@@ -79,7 +79,7 @@ impl fmt::Debug for dyn RowSource {
     }
 }
 
-pub(crate) fn rows(rows: impl IntoIterator<Item = Vec<Value>, IntoIter: Send + 'static>) -> Answer {
+pub(crate) fn rows(rows: impl IntoIterator<Item = Vec<Value>, IntoIter: Send + 'static>) -> CallResult {
     Ok(Box::new(Pages(Box::new(rows.into_iter()))))
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use serde_json::value::RawValue;
 
 use super::{
-    handler::{Answer, Call, RowSource, Rows, rows},
+    handler::{CallResult, Call, RowSource, Rows, rows},
     options::Options,
     values::{failed, map, text},
 };
@@ -26,7 +26,7 @@ struct Documents {
     _memory: MemoryReservation,
 }
 
-pub(super) async fn load(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn load(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let mut options = Options::of_apoc(NAME, &call.arguments[2])?;
     let (fails, _) = (options.boolean("failOnError", true)?, options.finish()?);
     if call.text(1).is_ok_and(|path| !matches!(path, "" | "$")) {
@@ -42,7 +42,7 @@ pub(super) async fn load(call: Call<'_>, session: &mut DynContext<'_>) -> Answer
 }
 
 /// The options of `apoc.import.json`.
-pub(super) async fn import_options(call: Call<'_>, _: &mut DynContext<'_>) -> Answer {
+pub(super) async fn import_options(call: Call<'_>, _: &mut DynContext<'_>) -> CallResult {
     let mut options = Options::of_apoc("apoc.import.json", &call.arguments[0])?;
     let (key, _) = (options.text("importIdName")?, options.boolean("cleanup", false)?);
     options.set("importIdName", text(key.as_deref().unwrap_or("neo4jImportId")));

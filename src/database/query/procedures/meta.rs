@@ -1,14 +1,14 @@
 //! The options of `apoc.meta` and `apoc.schema`.
 
 use super::{
-    handler::{Answer, Call, rows},
+    handler::{CallResult, Call, rows},
     options::Options,
     values::texts,
 };
 use crate::{Value, executor::DynContext};
 
 /// The options under their newer names, with null for an empty filter.
-pub(super) async fn meta_options(call: Call<'_>, _: &mut DynContext<'_>) -> Answer {
+pub(super) async fn meta_options(call: Call<'_>, _: &mut DynContext<'_>) -> CallResult {
     let mut options = Options::of_apoc("apoc.meta", &call.arguments[0])?;
     for (older, key) in [
         ("labels", "includeLabels"),

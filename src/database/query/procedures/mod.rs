@@ -80,7 +80,7 @@ pub struct Procedure {
 
 #[derive(Clone, Debug)]
 enum Body {
-    /// Rows with what was asked and what is answered.
+    /// A fixed table of arguments and results.
     Table(Vec<Vec<Value>>),
     Native(Native),
     /// With the privilege that it needs. Above reading, it needs a transaction for writing.
@@ -247,7 +247,7 @@ impl Procedure {
         }
     }
 
-    /// Whether it tells what things in the graph are called.
+    /// Whether it lists labels, types or property names.
     pub(crate) fn lists_names(&self) -> bool {
         matches!(&*self.name, "db.labels" | "db.relationshipTypes" | "db.propertyKeys")
     }

@@ -18,7 +18,7 @@ pub(crate) const KERNEL_VERSION: &str = "5.26.0";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Native {
-    /// Tells something about the graph or the program.
+    /// Reports on the graph or the program.
     Report(fn(&Schema, &Context) -> Rows),
     Components,
     DatabaseInfo,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     dynamic::{Maps, import},
-    handler::{Answer, Call, Fields, RowSource as _},
+    handler::{CallResult, Call, Fields, RowSource as _},
     options::Options,
     values::{count, list, map},
 };
@@ -48,7 +48,7 @@ struct Report {
     memory: MemoryReservation,
 }
 
-pub(super) async fn iterate(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn iterate(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (began, mut options) = (session.host()?.now(), Options::of_apoc(NAME, &call.arguments[2])?);
     let (size, parameters) = (options.count("batchSize", 10_000, 1..)?, options.map("params")?);
     let (retries_max, reported_rows) =

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
 use super::{
-    handler::{Answer, Call, rows},
+    handler::{CallResult, Call, rows},
     options::Options,
     values::{items_of, list, map, text},
 };
@@ -20,7 +20,7 @@ pub(crate) const FUNCTIONS: &[Function] =
 const ANY_KEY: &str = ".*";
 
 /// The options with their defaults. `properties` is null, or a map from patterns of keys to policies.
-pub(super) async fn merge_options(call: Call<'_>, _: &mut DynContext<'_>) -> Answer {
+pub(super) async fn merge_options(call: Call<'_>, _: &mut DynContext<'_>) -> CallResult {
     let mut options = Options::of_apoc("apoc.refactor.mergeNodes", &call.arguments[0])?;
     for (key, default) in [
         ("mergeRels", false),

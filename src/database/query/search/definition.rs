@@ -13,7 +13,7 @@ use crate::{EntityKind, Failure, Index, Map, SchemaChange, Value};
 pub struct SearchIndex {
     /// Its name.
     pub name: Arc<str>,
-    /// What it finds by.
+    /// Its kind.
     pub kind: SearchKind,
     /// Whether it finds nodes or relationships.
     pub entity: EntityKind,
@@ -23,7 +23,7 @@ pub struct SearchIndex {
     pub properties: Vec<Arc<str>>,
 }
 
-/// What a [`SearchIndex`] finds by.
+/// The kind of a [`SearchIndex`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SearchKind {
     /// Terms.
@@ -70,7 +70,7 @@ impl SearchIndex {
         }
     }
 
-    /// Whether creating it makes a difference where there are these.
+    /// Whether creating it has an effect, given the existing indexes.
     ///
     /// # Errors
     /// Where it does not, and `if_missing` is not set.

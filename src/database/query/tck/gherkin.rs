@@ -180,7 +180,7 @@ Feature: words that mean nothing here
     }
 
     #[test]
-    fn what_is_no_feature_is_refused() {
+    fn an_invalid_feature_file_is_refused() {
         assert!(Feature::parse("Scenario: a\n  Whenever").is_err());
         assert!(Feature::parse("Scenario: a\n  | a |").is_err());
     }

@@ -1,8 +1,7 @@
 //! Runs openCypher's test suite, the TCK, against any [`Graph`].
 //!
-//! The suite is a directory of `.feature` files. Each scenario begins with a graph of its own, and says what a statement
-//! returns, what it changes in the graph, or with which error it ends. All of that is compared. A [`Scene`] says what a
-//! transaction is: each statement is one, and what it changes is read by another.
+//! The suite is a directory of `.feature` files. Each scenario begins with its own graph, and specifies a statement's rows, side effects or
+//! error. All of those are compared. A [`Scene`] provides the transactions: each statement runs in one, and another reads its effects.
 //!
 //! The project's own feature files use further steps, which `docs/internals/testing.md` lists.
 
@@ -20,15 +19,15 @@ use std::{
 use self::gherkin::Feature;
 use super::graph::{Failure, Graph};
 
-/// Where a scenario takes place.
+/// The database in which a scenario runs.
 pub trait Scene {
-    /// The graph as one transaction sees it. Dropped, it has changed nothing.
+    /// One transaction's view of the graph. Dropping it rolls back.
     type Graph: Graph;
 
     /// Begins a transaction.
     fn begin(&mut self) -> impl Future<Output = Result<Self::Graph, Failure>>;
 
-    /// Ends it with what it has changed.
+    /// Commits a transaction.
     fn commit(&mut self, graph: Self::Graph) -> impl Future<Output = Result<(), Failure>>;
 }
 
@@ -46,14 +45,14 @@ impl<G: Graph + Clone> Scene for G {
     }
 }
 
-/// How one scenario went.
+/// The outcome of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// Its file, from the suite's directory on.
     pub file: PathBuf,
     /// Its name. Those of one outline have a number, too.
     pub scenario: String,
-    /// What is not as it should be. `None`: it passed.
+    /// The failure. `None`: it passed.
     pub problem: Option<String>,
 }
 

@@ -46,7 +46,7 @@ struct State {
     properties: BTreeSet<([u8; 32], String, Key)>,
 }
 
-/// Runs a scenario. The error says what is not as it should be.
+/// Runs a scenario. The error describes the mismatch.
 pub(super) async fn run<S: Scene>(
     scenario: &Scenario,
     scene: S,

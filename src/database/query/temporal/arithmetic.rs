@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Date, DateTime, Duration, LocalDateTime, LocalTime, Time, Value};
 
-/// A value that says when something is and a duration, in either order, or two durations. None for other operands.
+/// Adds a duration to a temporal instant, in either order, or to another duration. None for other operands.
 pub fn add(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
     let (value, duration) = match (a, b) {
         (value, Value::Duration(duration)) | (Value::Duration(duration), value) => (value, *duration),
@@ -27,13 +27,13 @@ pub fn add(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
         Value::LocalDateTime(local) => later_local(*local, duration.months, duration.days)
             .and_then(|local| clock::after(local, duration.seconds, i64::from(duration.nanoseconds)))
             .map(Value::LocalDateTime),
-        Value::DateTime(instant) => later_moment(instant, duration).map(Value::DateTime),
+        Value::DateTime(instant) => later_instant(instant, duration).map(Value::DateTime),
         Value::Duration(other) => sum(duration, *other).map(Value::Duration).ok_or_else(duration::too_long),
         _ => return None,
     })
 }
 
-/// A value that says when something is, or a duration, and the duration to take away. None for other operands.
+/// Subtracts a duration from a temporal instant or a duration. None for other operands.
 pub fn subtract(a: &Value, b: &Value) -> Option<Result<Value, Problem>> {
     let Value::Duration(duration) = b else { return None };
     match duration::negate(*duration) {
@@ -67,16 +67,16 @@ pub(super) fn later_local(local: LocalDateTime, months: i64, days: i64) -> Resul
     clock::join(later_day(date, months, days)?, time)
 }
 
-/// Months and days are those of the place, however long they are there. Seconds are as long everywhere.
-fn later_moment(instant: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
-    let place = TimeZone::from(instant);
-    let instant = place.instant(later_local(time_zone::local(instant), duration.months, duration.days)?)?;
+/// Months and days are added to the local time, whatever their length in the zone. Seconds are added to the instant.
+fn later_instant(instant: &DateTime, duration: Duration) -> Result<DateTime, Problem> {
+    let timezone = TimeZone::from(instant);
+    let instant = timezone.instant(later_local(time_zone::local(instant), duration.months, duration.days)?)?;
     let utc = LocalDateTime { seconds: instant.seconds, nanoseconds: instant.nanoseconds };
     let utc = clock::after(utc, duration.seconds, i64::from(duration.nanoseconds))?;
-    place.tell(utc.seconds, utc.nanoseconds)
+    timezone.at_instant(utc.seconds, utc.nanoseconds)
 }
 
-/// Seconds count as whole days, and what is left of them does not.
+/// Seconds count as whole days, and their remainder is dropped.
 fn later_date(date: Date, duration: Duration) -> Result<Date, Problem> {
     let seconds = duration.seconds + i64::from(duration.seconds < 0 && duration.nanoseconds > 0);
     later_day(later_day(date, duration.months, duration.days)?, 0, seconds / SECONDS_OF_DAY)
@@ -88,13 +88,13 @@ fn later_day(date: Date, months: i64, days: i64) -> Result<Date, Problem> {
     days.and_then(calendar::in_range).ok_or_else(clock::out_of_range)
 }
 
-/// On whichever day that is.
+/// Wraps around at midnight.
 fn later_time(nanoseconds: i64, duration: Duration) -> i64 {
     let seconds = duration.seconds.rem_euclid(SECONDS_OF_DAY) * NANOSECONDS_OF_SECOND;
     clock::of_day(clock::of_day(nanoseconds) + seconds + i64::from(duration.nanoseconds))
 }
 
-/// None where it is too long.
+/// None on overflow.
 fn sum(a: Duration, b: Duration) -> Option<Duration> {
     let months = a.months.checked_add(b.months)?;
     let days = a.days.checked_add(b.days)?;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{Date, LocalDateTime, Value};
 
-/// What a difference is told in.
+/// The unit of a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     /// Months, then days, then seconds.
@@ -24,38 +24,37 @@ pub(super) enum Unit {
     Seconds,
 }
 
-/// How much later the second value is.
+/// The duration from the first value to the second.
 ///
-/// A value without a place is at that of the other, and one without a day is on that of the other. Where one has no day,
-/// they differ in seconds only.
+/// A value without a time zone or a date takes that of the other. If one has no date, they differ in seconds only.
 pub(super) fn between(unit: Unit, start: &Value, end: &Value) -> Result<Value, Problem> {
     let (start, end) = Parts::of(start)
         .zip(Parts::of(end))
         .ok_or_else(|| Problem::Type("a duration is between two values that have a day or a time".into()))?;
     let have_days = start.date.is_some() && end.date.is_some();
     let date = start.date.or(end.date).unwrap_or(Date { days: 0 });
-    let place = start.place.clone().or_else(|| end.place.clone()).unwrap_or(TimeZone::Offset(0));
+    let timezone = start.timezone.clone().or_else(|| end.timezone.clone()).unwrap_or(TimeZone::Offset(0));
     let instant = |parts: &Parts| {
         let local = clock::join(parts.date.unwrap_or(date), parts.time.unwrap_or(0))?;
-        parts.place.as_ref().unwrap_or(&place).instant(local)
+        parts.timezone.as_ref().unwrap_or(&timezone).instant(local)
     };
     let (mut start, end) = (instant(&start)?, instant(&end)?);
 
     let (mut months, mut days) = (0, 0);
     if have_days && unit != Unit::Seconds {
         let from = time_zone::local(&start);
-        let to = time_zone::local(&place.tell(end.seconds, end.nanoseconds)?);
+        let to = time_zone::local(&timezone.at_instant(end.seconds, end.nanoseconds)?);
         if unit != Unit::Days {
             months = months_between(from, to);
         }
         if unit != Unit::Months {
             days = days_between(arithmetic::later_local(from, months, 0)?, to);
         }
-        start = place.instant(arithmetic::later_local(from, months, days)?)?;
+        start = timezone.instant(arithmetic::later_local(from, months, days)?)?;
     }
     let (seconds, nanoseconds) = match unit {
         Unit::Months | Unit::Days => (0, 0),
-        // Both are within the years that there are.
+        // Both are within the supported years.
         Unit::Each | Unit::Seconds => {
             (end.seconds - start.seconds, i64::from(end.nanoseconds) - i64::from(start.nanoseconds))
         }
@@ -79,8 +78,8 @@ fn days_between(from: LocalDateTime, to: LocalDateTime) -> i64 {
     whole(end.days - start.days, end_time.cmp(&start_time))
 }
 
-/// Of so many units, those that are over. The last is not where the end is before the start within its unit, and the
-/// other way round where time goes backwards.
+/// Counts complete units only. The last one is incomplete if the end lies before the start within its unit, or the reverse for a negative
+/// difference.
 fn whole(units: i64, end_within: Ordering) -> i64 {
     match units {
         1.. if end_within.is_lt() => units - 1,

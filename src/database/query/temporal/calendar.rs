@@ -1,6 +1,6 @@
-//! The proleptic Gregorian calendar: which day a number of days is, in years and months, in weeks, and in quarters.
+//! The proleptic Gregorian calendar: converts day numbers to and from years, months, weeks and quarters.
 //!
-//! Reading a day works for every number there is. Naming one is possible within [`YEARS`].
+//! Every day number can be converted to a date. The reverse works within [`YEARS`].
 
 use std::ops::RangeInclusive;
 
@@ -25,7 +25,7 @@ pub(super) struct Civil {
 
 impl Civil {
     pub(super) fn of(date: Date) -> Self {
-        // Both sums are of remainders, so that no day is too far away.
+        // Both sums are of remainders, so that they cannot overflow.
         let mut cycle = date.days.div_euclid(CYCLE_DAYS) + EPOCH_DAYS / CYCLE_DAYS;
         let mut day = date.days.rem_euclid(CYCLE_DAYS) + EPOCH_DAYS % CYCLE_DAYS;
         if day >= CYCLE_DAYS {
@@ -151,7 +151,7 @@ fn days_before(year: i64, month: i64) -> i64 {
 
 /// Days from the first of March to the first of the month that is so many months later, up to February.
 fn days_since_march(months: i64) -> i64 {
-    // Months of 30 and 31 days take turns such that their starts are on a line.
+    // The starts of the months of 30 and 31 days follow a linear formula.
     (153 * months + 2) / 5
 }
 

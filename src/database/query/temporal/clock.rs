@@ -9,7 +9,7 @@ pub(super) const NANOSECONDS_OF_HOUR: i64 = 60 * NANOSECONDS_OF_MINUTE;
 pub(super) const NANOSECONDS_OF_DAY: i64 = 24 * NANOSECONDS_OF_HOUR;
 pub(super) const SECONDS_OF_DAY: i64 = 86_400;
 
-/// Nanoseconds since midnight, on whichever day that is.
+/// Nanoseconds since midnight, modulo one day.
 pub(super) fn of_day(nanoseconds: i64) -> i64 {
     nanoseconds.rem_euclid(NANOSECONDS_OF_DAY)
 }

@@ -1,4 +1,4 @@
-//! Maps that say when something is, such as `{year: 1984, month: 10, timezone: 'Europe/Stockholm'}`.
+//! Component maps, such as `{year: 1984, month: 10, timezone: 'Europe/Stockholm'}`.
 
 use super::{
     Problem,
@@ -8,12 +8,12 @@ use super::{
 };
 use crate::{DateTime, Map, Value, excerpt::excerpt};
 
-/// What a map says.
+/// A parsed component map.
 #[derive(Debug, Default)]
 pub(super) struct Components {
-    /// From other values.
+    /// The parts that are selected from other values.
     base: Parts,
-    /// What changes those.
+    /// The fields that override those.
     fields: Fields,
     timezone: Option<TimeZone>,
     /// Whether a component was null.
@@ -25,7 +25,7 @@ impl Components {
     pub(super) fn read(kind: Kind, map: &Map) -> Result<Self, Problem> {
         let mut components =
             Self { has_null: map.values().any(|value| *value == Value::Null), ..Self::default() };
-        // What is null is not given.
+        // A null component counts as absent.
         for (name, value) in map.iter().filter(|(_, value)| **value != Value::Null) {
             match (excerpt(name).to_ascii_lowercase().as_str(), value) {
                 ("date", _) if kind.has_date() => components.take_date(name, value)?,
@@ -38,11 +38,11 @@ impl Components {
                     ));
                 }
                 ("epochseconds", Value::Integer(seconds)) if kind == Kind::DateTime => {
-                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).tell(*seconds, 0)?))?;
+                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).at_instant(*seconds, 0)?))?;
                 }
                 ("epochmillis", Value::Integer(milliseconds)) if kind == Kind::DateTime => {
                     let seconds = milliseconds.div_euclid(1000);
-                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).tell(seconds, 0)?))?;
+                    components.take(kind, name, &Value::DateTime(TimeZone::Offset(0).at_instant(seconds, 0)?))?;
                     // As a field, so that microseconds and nanoseconds add to it.
                     components.fields.set(Field::Millisecond, milliseconds.rem_euclid(1000));
                 }
@@ -62,7 +62,7 @@ impl Components {
         Ok(components)
     }
 
-    /// The day, the time of day and the place that the map says.
+    /// The date, the time and the time zone of the map.
     pub(super) fn parts(self, kind: Kind, now: &DateTime) -> Result<Parts, Problem> {
         if self.fields == Fields::default() && self.base == Parts::default() {
             return match self.timezone {
@@ -71,19 +71,19 @@ impl Components {
                     "the components of the {} are null: test them with IS NOT NULL first",
                     kind.name()
                 ))),
-                Some(timezone) => Parts::from(now).told_at(timezone, now),
+                Some(timezone) => Parts::from(now).in_timezone(timezone, now),
                 None => Err(Problem::Argument(format!("an empty map says no {}", kind.name()))),
             };
         }
         let parts = self.changed(kind)?;
         match self.timezone {
-            Some(_) if !kind.has_place() => Err(unknown(kind, "timezone")),
-            Some(timezone) => parts.told_at(timezone, now),
+            Some(_) if !kind.has_timezone() => Err(unknown(kind, "timezone")),
+            Some(timezone) => parts.in_timezone(timezone, now),
             None => Ok(parts),
         }
     }
 
-    /// This value with what the map says. Another time zone does not change what clocks tell.
+    /// Overrides a value with the map. A new time zone keeps the local time.
     pub(super) fn change(mut self, kind: Kind, value: Parts) -> Result<Parts, Problem> {
         if self.base != Parts::default() {
             return Err(Problem::Argument(
@@ -93,13 +93,13 @@ impl Components {
         self.fields.keep_fraction(value.time.unwrap_or(0));
         self.base = value;
         let parts = self.changed(kind)?;
-        Ok(Parts { place: self.timezone.or(parts.place), ..parts })
+        Ok(Parts { timezone: self.timezone.or(parts.timezone), ..parts })
     }
 
     fn changed(&self, kind: Kind) -> Result<Parts, Problem> {
         let date = if kind.has_date() { Some(self.fields.date(self.base.date)?) } else { None };
         let time = if kind.has_time() { Some(self.fields.time(self.base.time)?) } else { None };
-        Ok(Parts { date, time, place: self.base.place.clone() })
+        Ok(Parts { date, time, timezone: self.base.timezone.clone() })
     }
 
     /// Takes all that a value of this type has.
@@ -122,12 +122,12 @@ impl Components {
         }
     }
 
-    /// A time of day is told at a place, which is taken with it.
+    /// Takes a time of day together with its time zone.
     fn take_time(&mut self, name: &str, value: &Value) -> Result<(), Problem> {
-        let Some(Parts { time: Some(time), place, .. }) = Parts::of(value) else {
+        let Some(Parts { time: Some(time), timezone, .. }) = Parts::of(value) else {
             return Err(Problem::Type(format!("{name} must be a value that has a time of day")));
         };
-        self.base.place = place;
+        self.base.timezone = timezone;
         match self.base.time.replace(time) {
             Some(_) => {
                 Err(Problem::Argument(format!("{name} is not the only value to take the time of day from")))

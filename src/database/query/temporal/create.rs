@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{DateTime, Value, excerpt::excerpt};
 
-/// The value that a string, a map or another value says.
+/// Makes a value from a string, a map or another temporal value.
 pub(super) fn create(kind: Kind, argument: &Value, now: &DateTime) -> Result<Value, Problem> {
     let parts = match argument {
         Value::String(text) => parse(kind, text)?,
@@ -25,11 +25,11 @@ pub(super) fn create(kind: Kind, argument: &Value, now: &DateTime) -> Result<Val
     parts.value(kind, now)
 }
 
-/// What `now` is, at another place if one is named.
-pub(super) fn current(kind: Kind, place: Option<&str>, now: &DateTime) -> Result<Value, Problem> {
+/// The current time, in another time zone if one is named.
+pub(super) fn current(kind: Kind, timezone: Option<&str>, now: &DateTime) -> Result<Value, Problem> {
     let parts = Parts::from(now);
-    match place {
-        Some(place) => parts.told_at(TimeZone::parse(place)?, now)?.value(kind, now),
+    match timezone {
+        Some(timezone) => parts.in_timezone(TimeZone::parse(timezone)?, now)?.value(kind, now),
         None => parts.value(kind, now),
     }
 }
@@ -40,19 +40,19 @@ pub(super) fn from_epoch(seconds: i64, nanoseconds: i64) -> Result<Value, Proble
         .checked_add(nanoseconds.div_euclid(clock::NANOSECONDS_OF_SECOND))
         .ok_or_else(clock::out_of_range)?;
     let nanoseconds = nanoseconds.rem_euclid(clock::NANOSECONDS_OF_SECOND) as u32;
-    TimeZone::Offset(0).tell(seconds, nanoseconds).map(Value::DateTime)
+    TimeZone::Offset(0).at_instant(seconds, nanoseconds).map(Value::DateTime)
 }
 
 pub(super) fn parse(kind: Kind, text: &str) -> Result<Parts, Problem> {
     let parts = match kind {
-        Kind::Date => Parts { date: Some(read::date(text)?), time: None, place: None },
+        Kind::Date => Parts { date: Some(read::date(text)?), time: None, timezone: None },
         Kind::LocalTime | Kind::Time => {
-            let (time, place) = read::time_and_place(text)?;
-            Parts { date: None, time: Some(time), place }
+            let (time, timezone) = read::time_and_timezone(text)?;
+            Parts { date: None, time: Some(time), timezone }
         }
         Kind::LocalDateTime | Kind::DateTime => read::date_and_time(text)?,
     };
-    if parts.place.is_some() && !kind.has_place() {
+    if parts.timezone.is_some() && !kind.has_timezone() {
         return Err(Problem::Argument(format!(
             "'{}' has a time zone, and a {} has none",
             excerpt(text),

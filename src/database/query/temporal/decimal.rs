@@ -44,7 +44,7 @@ impl Decimal {
     pub(super) fn of(value: &Value) -> Option<Self> {
         match value {
             Value::Integer(number) => Some((*number).into()),
-            // The shortest text that is this number again is what was written.
+            // The shortest text that round-trips is taken for what the user wrote.
             Value::Float(number) => Self::parse(&number.to_string()),
             _ => None,
         }
@@ -70,13 +70,13 @@ impl Decimal {
         self.0.checked_add(other.0).map(Self)
     }
 
-    /// The nearest whole number, or of two the one nearer to zero.
+    /// The nearest whole number. Ties round towards zero.
     pub(super) fn round(self) -> Option<i64> {
         let half = (ONE / 2 - 1) * self.0.signum();
         i64::try_from(self.0.checked_add(half)? / ONE).ok()
     }
 
-    /// How often a whole unit is in this number, and the rest, both towards zero.
+    /// The quotient and remainder by a whole unit, truncated towards zero.
     pub(super) fn split(self, unit: i64) -> Option<(i64, Self)> {
         let unit = i128::from(unit) * ONE;
         Some((i64::try_from(self.0 / unit).ok()?, Self(self.0 % unit)))

@@ -12,7 +12,7 @@ use crate::{Duration, Map, Value, excerpt::excerpt};
 /// The average: a twelfth of the 365.2425 days of a year.
 pub(super) const SECONDS_OF_MONTH: i64 = 2_629_746;
 
-/// The value that a string or a map says.
+/// Makes a duration from a string or a map.
 pub(super) fn create(argument: &Value) -> Result<Value, Problem> {
     let duration = match argument {
         Value::Duration(duration) => *duration,
@@ -27,7 +27,7 @@ pub(super) fn create(argument: &Value) -> Result<Value, Problem> {
 pub(super) fn new(months: i64, days: i64, seconds: i64, nanoseconds: i64) -> Option<Duration> {
     let seconds = seconds.checked_add(nanoseconds.div_euclid(NANOSECONDS_OF_SECOND))?;
     let nanoseconds = nanoseconds.rem_euclid(NANOSECONDS_OF_SECOND) as u32;
-    // All of it can be counted in seconds, so that every duration has a negative and a place in an order.
+    // The total must fit in seconds, so that every duration can be negated and ordered.
     let months_and_days = [(months, SECONDS_OF_MONTH), (days, SECONDS_OF_DAY)];
     let length = months_and_days.map(|(number, unit)| i128::from(number.unsigned_abs()) * i128::from(unit));
     let length = length[0] + length[1] + i128::from(seconds.unsigned_abs());
@@ -40,12 +40,12 @@ pub(super) fn negate(duration: Duration) -> Option<Duration> {
     new(months.checked_neg()?, days.checked_neg()?, seconds.checked_neg()?, -i64::from(nanoseconds))
 }
 
-/// What is wrong with a duration that no value can hold.
+/// The error for a duration that overflows.
 pub(super) fn too_long() -> Problem {
     Problem::Argument("the duration is too long: its seconds must be in the range of integers".into())
 }
 
-/// Exact numbers of what has no fixed relation.
+/// Exact amounts of months, days and seconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Amounts {
     months: Decimal,
@@ -54,8 +54,8 @@ struct Amounts {
 }
 
 impl Amounts {
-    /// What is less than a month is told in days and seconds, by the average length of a month, and what is less than a
-    /// day in seconds. None where it is too long.
+    /// Carries fractions of a month into days and seconds, by the average length of a month, and fractions of a day into seconds. None on
+    /// overflow.
     fn duration(self) -> Option<Duration> {
         let (months, rest) = self.months.split(1)?;
         let days = self.days.times(SECONDS_OF_DAY, 1)?.plus(rest.times(SECONDS_OF_MONTH, 1)?)?;
@@ -84,7 +84,7 @@ impl Amounts {
     }
 }
 
-/// What a number of a duration counts.
+/// The unit of a duration's component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
     Years,
@@ -127,7 +127,7 @@ fn sum(numbers: Vec<(Decimal, Unit)>) -> Result<Duration, Problem> {
 }
 
 fn from_map(map: &Map) -> Result<Vec<(Decimal, Unit)>, Problem> {
-    // What is null is not given.
+    // A null component counts as absent.
     let given = map.iter().filter(|(_, value)| **value != Value::Null);
     given
         .map(|(name, value)| {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_less_than_a_unit_goes_to_smaller_ones() {
+    fn fractions_carry_into_smaller_units() {
         for (map, expected) in [
             (vec![("years", 0.5), ("quarters", 1.0)], "P9M"),
             (vec![("months", 0.5)], "P15DT5H14M33S"),

@@ -1,4 +1,4 @@
-//! The numbers that name a day or a time of day, and what they name together.
+//! The numeric fields of dates and times, and how they combine.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::Date;
 
-/// What one number stands for.
+/// A field of a date or a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {
     Year,
@@ -39,8 +39,8 @@ pub(super) const DATE: [Field; 8] = [Year, Month, Day, Week, DayOfWeek, Quarter,
 /// Those that name a time of day.
 pub(super) const TIME: [Field; 6] = [Hour, Minute, Second, Millisecond, Microsecond, Nanosecond];
 
-/// The ways to name a day of a year. They do not mix.
-const WAYS: [&[Field]; 4] = [&[Month, Day], &[Week, DayOfWeek], &[Quarter, DayOfQuarter], &[OrdinalDay]];
+/// The forms of a date within a year. They cannot be mixed.
+const DATE_FORMS: [&[Field]; 4] = [&[Month, Day], &[Week, DayOfWeek], &[Quarter, DayOfQuarter], &[OrdinalDay]];
 
 impl Field {
     /// As Cypher writes it.
@@ -89,11 +89,11 @@ impl Fields {
         }
     }
 
-    /// The day that is named. Fields that are missing are those of `base`. Without one they are the first possible, but
-    /// none may be missing that a smaller one needs.
+    /// The date of the fields. Missing fields come from `base`. Without one they take their minimum, but a field is required if a smaller
+    /// one is given.
     pub(super) fn date(&self, base: Option<Date>) -> Result<Date, Problem> {
-        let mut given = WAYS.into_iter().filter_map(|way| Some((way, self.first(way)?)));
-        let (way, field) = given.next().unwrap_or((WAYS[0], Month));
+        let mut given = DATE_FORMS.into_iter().filter_map(|form| Some((form, self.first(form)?)));
+        let (form, field) = given.next().unwrap_or((DATE_FORMS[0], Month));
         if let Some((_, other)) = given.next() {
             return Err(Problem::Argument(format!(
                 "{} and {} cannot name a day together: give month and day, week and dayOfWeek, quarter and \
@@ -106,9 +106,9 @@ impl Fields {
             if self.get(Year).is_none() {
                 return Err(Problem::Argument("a day needs a year, or a date to start from".into()));
             }
-            self.require_larger(way)?;
+            self.require_larger(form)?;
         }
-        let date = match way[0] {
+        let date = match form[0] {
             Week => self.by_week(base)?,
             Quarter => self.by_quarter(base.map(Civil::of))?,
             OrdinalDay => self.by_ordinal_day(base.map(Civil::of))?,
@@ -124,7 +124,7 @@ impl Fields {
         Ok(Civil { year, month, day }.date())
     }
 
-    /// The year is that of the week here, which the first and last days of a year can differ from.
+    /// The year is the week-based year, which can differ from the calendar year in its first and last days.
     fn by_week(&self, base: Option<Date>) -> Result<Option<Date>, Problem> {
         let base = base.map(calendar::Week::of);
         let year = self.number(Year, calendar::YEARS, base.map(|base| base.year))?;
@@ -158,8 +158,8 @@ impl Fields {
         self.number(Year, calendar::YEARS, base.map(|base| base.year))
     }
 
-    /// Nanoseconds since midnight. Fields that are missing are those of `base`. Without one they are zero, but none may
-    /// be missing that a smaller one needs.
+    /// Nanoseconds since midnight. Missing fields come from `base`. Without one they are zero, but a field is required if a smaller one is
+    /// given.
     pub(super) fn time(&self, base: Option<i64>) -> Result<i64, Problem> {
         if base.is_none() {
             let fraction = self.first(&TIME[3..]).unwrap_or(Nanosecond);
@@ -189,7 +189,7 @@ impl Fields {
         Ok(fraction)
     }
 
-    /// The number that was given, or else that of the base as far as it is possible, or else the first possible.
+    /// The given value, which must be in range. Otherwise the base's, clamped to the range, or else the minimum.
     fn number(&self, field: Field, possible: RangeInclusive<i64>, base: Option<i64>) -> Result<i64, Problem> {
         let (first, last) = possible.into_inner();
         match self.get(field) {
@@ -207,7 +207,7 @@ impl Fields {
         fields.iter().copied().find(|&field| self.get(field).is_some())
     }
 
-    /// Refuses a field whose larger one, which is before it, is missing.
+    /// Fails if a field is given without the next larger one.
     fn require_larger(&self, fields: &[Field]) -> Result<(), Problem> {
         let mut pairs = fields.windows(2);
         match pairs.find(|pair| self.get(pair[0]).is_none() && self.get(pair[1]).is_some()) {

@@ -1,4 +1,4 @@
-//! Which functions there are, and what they take.
+//! The temporal functions and their signatures.
 
 use super::{
     Problem,
@@ -9,12 +9,12 @@ use super::{
 };
 use crate::{DateTime, Value};
 
-/// The functions there are.
+/// A temporal function.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Function {
-    /// The value that an argument says, or what is now.
+    /// Makes a value from an argument, or from the current time.
     Create(Kind),
-    /// What is now, somewhere. Statements, transactions and the world have one time here.
+    /// The current time in a time zone. The statement, transaction and real-time clocks are the same here.
     Current(Kind),
     /// The start of a unit.
     Truncate(Kind),

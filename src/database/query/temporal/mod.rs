@@ -1,9 +1,9 @@
 //! The temporal types of Cypher: their functions, properties and arithmetic.
 //!
-//! Pure: what time it is comes from the caller, and the time zone database is a part of the program.
+//! The module is pure: the caller provides the current time, and the time zone database is compiled in.
 //!
-//! Every value that says when something is has the same parts: a day, a time of day, and a place that
-//! tells them. Functions take values apart, change the parts, and put them together as the type that is wanted.
+//! Every temporal instant has some of three parts: a date, a time of day, and a time zone. Functions split values into those parts, change
+//! them, and assemble the type that is wanted.
 
 mod arithmetic;
 mod between;
@@ -40,16 +40,16 @@ pub use self::{
 pub(crate) use self::{pattern::format, text::to_cypher_string};
 use crate::{DateTime, Value};
 
-/// Why there is no result.
+/// The error of a temporal function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
-    /// An argument has a type that is not possible here.
+    /// An argument has a wrong type.
     Type(String),
-    /// An argument has a possible type, and a value that is not.
+    /// An argument has an invalid value.
     Argument(String),
 }
 
-/// What a temporal function gives, by its name in lower case. None where it is no temporal function.
+/// Calls a temporal function by its lower-case name. None if there is no such function.
 pub fn call(name: &str, arguments: &[Value], now: &DateTime) -> Option<Result<Value, Problem>> {
     let function = Function::named(name)?;
     if arguments.contains(&Value::Null) {

@@ -1,13 +1,12 @@
-//! Which of two temporal values is first.
+//! The order of temporal values.
 
 use std::cmp::Ordering;
 
 use super::{clock::NANOSECONDS_OF_SECOND, duration::SECONDS_OF_MONTH, time_zone};
 use crate::{Duration, Value, Zone};
 
-/// The order of two values of one type, by the instant that they are. The same instant at two places is equal only to
-/// itself. None for values of other or different types, and for durations: whether a month is longer than 30 days is not
-/// known.
+/// Compares two values of one type by their instants. The same instant in two time zones is not equal. None for other or different types,
+/// and for durations: whether a month is longer than 30 days is unknown.
 pub fn compare(a: &Value, b: &Value) -> Option<Ordering> {
     Some(match (a, b) {
         (Value::Date(a), Value::Date(b)) => a.cmp(b),

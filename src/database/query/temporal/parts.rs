@@ -1,4 +1,4 @@
-//! What temporal values are made of: a day, a time of day, and a place.
+//! The parts of temporal instants: a date, a time of day, and a time zone.
 
 use super::{
     Problem, clock,
@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{Date, DateTime, LocalTime, Time, Value};
 
-/// The types of values that say when something is.
+/// The types of temporal instants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Date,
@@ -48,31 +48,31 @@ impl Kind {
         self != Self::Date
     }
 
-    pub(super) fn has_place(self) -> bool {
+    pub(super) fn has_timezone(self) -> bool {
         matches!(self, Self::Time | Self::DateTime)
     }
 }
 
-/// A value that says when something is, taken apart.
+/// A temporal instant, split into its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Parts {
     pub(super) date: Option<Date>,
     /// Nanoseconds since midnight.
     pub(super) time: Option<i64>,
-    pub(super) place: Option<TimeZone>,
+    pub(super) timezone: Option<TimeZone>,
 }
 
 impl From<&DateTime> for Parts {
     fn from(instant: &DateTime) -> Self {
         let (date, time) = clock::split(time_zone::local(instant));
-        Self { date: Some(date), time: Some(time), place: Some(TimeZone::from(instant)) }
+        Self { date: Some(date), time: Some(time), timezone: Some(TimeZone::from(instant)) }
     }
 }
 
 impl Parts {
     /// None where the value is of no such type.
     pub(super) fn of(value: &Value) -> Option<Self> {
-        let (date, time, place) = match value {
+        let (date, time, timezone) = match value {
             Value::Date(date) => (Some(*date), None, None),
             Value::LocalTime(time) => (None, Some(clock::of_day(time.nanoseconds)), None),
             Value::Time(time) => {
@@ -85,11 +85,10 @@ impl Parts {
             Value::DateTime(instant) => return Some(Self::from(instant)),
             _ => return None,
         };
-        Some(Self { date, time, place })
+        Some(Self { date, time, timezone })
     }
 
-    /// The value of this type. A day without a time of day starts at midnight, and a place that is missing is that of
-    /// `now`.
+    /// Assembles a value of this type. A missing time is midnight, and a missing time zone is that of `now`.
     pub(super) fn value(&self, kind: Kind, now: &DateTime) -> Result<Value, Problem> {
         let time = || self.time.ok_or_else(|| missing(kind, "a time of day"));
         let local = || {
@@ -102,44 +101,44 @@ impl Parts {
             Kind::Time => Value::Time(Time { nanoseconds: time()?, offset_seconds: self.offset(now)? }),
             Kind::LocalDateTime => Value::LocalDateTime(local()?),
             Kind::DateTime => {
-                let place = self.place.clone().unwrap_or_else(|| TimeZone::from(now));
-                Value::DateTime(place.instant(local()?)?)
+                let timezone = self.timezone.clone().unwrap_or_else(|| TimeZone::from(now));
+                Value::DateTime(timezone.instant(local()?)?)
             }
         })
     }
 
-    /// The same instant as another place tells it. Where nothing says which place tells it now, only the place changes.
-    pub(super) fn told_at(self, place: TimeZone, now: &DateTime) -> Result<Self, Problem> {
-        let Some(source) = &self.place else {
-            return Ok(Self { place: Some(place), ..self });
+    /// Converts to another time zone at the same instant. A value without a time zone only gets the new one.
+    pub(super) fn in_timezone(self, timezone: TimeZone, now: &DateTime) -> Result<Self, Problem> {
+        let Some(source) = &self.timezone else {
+            return Ok(Self { timezone: Some(timezone), ..self });
         };
         if let Some(date) = self.date {
             let instant = source.instant(clock::join(date, self.time.unwrap_or(0))?)?;
-            return Ok(Self::from(&place.tell(instant.seconds, instant.nanoseconds)?));
+            return Ok(Self::from(&timezone.at_instant(instant.seconds, instant.nanoseconds)?));
         }
-        let offset = offset_today(&place, now)?;
+        let offset = offset_today(&timezone, now)?;
         let later = i64::from(offset) - i64::from(offset_today(source, now)?);
         let time = self.time.map(|time| clock::of_day(time + later * clock::NANOSECONDS_OF_SECOND));
-        Ok(Self { date: None, time, place: Some(TimeZone::Offset(offset)) })
+        Ok(Self { date: None, time, timezone: Some(TimeZone::Offset(offset)) })
     }
 
     /// The offset from UTC of the time of day.
     fn offset(&self, now: &DateTime) -> Result<i32, Problem> {
-        match (&self.place, self.date) {
+        match (&self.timezone, self.date) {
             (None, _) => Ok(time_zone::offset_of(&now.zone)),
-            (Some(place @ TimeZone::Zone(_, None)), Some(date)) => {
-                Ok(time_zone::offset_of(&place.instant(clock::join(date, self.time.unwrap_or(0))?)?.zone))
+            (Some(timezone @ TimeZone::Zone(_, None)), Some(date)) => {
+                Ok(time_zone::offset_of(&timezone.instant(clock::join(date, self.time.unwrap_or(0))?)?.zone))
             }
-            (Some(place), _) => offset_today(place, now),
+            (Some(timezone), _) => offset_today(timezone, now),
         }
     }
 }
 
-/// The offset from UTC where no day says which one holds.
-fn offset_today(place: &TimeZone, now: &DateTime) -> Result<i32, Problem> {
-    match place {
+/// The offset from UTC for a value without a date.
+fn offset_today(timezone: &TimeZone, now: &DateTime) -> Result<i32, Problem> {
+    match timezone {
         TimeZone::Offset(offset) | TimeZone::Zone(_, Some(offset)) => Ok(*offset),
-        TimeZone::Zone(_, None) => Ok(time_zone::offset_of(&place.tell(now.seconds, now.nanoseconds)?.zone)),
+        TimeZone::Zone(_, None) => Ok(time_zone::offset_of(&timezone.at_instant(now.seconds, now.nanoseconds)?.zone)),
     }
 }
 

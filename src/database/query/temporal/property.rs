@@ -1,4 +1,4 @@
-//! What can be read of a temporal value after a dot.
+//! The properties of temporal values, such as `date.year`.
 
 use super::{
     calendar::{Civil, Week},
@@ -17,7 +17,7 @@ pub fn property(value: &Value, name: &str) -> Option<Value> {
     }
     let parts = Parts::of(value)?;
     let number = parts.date.and_then(|date| of_date(date, name)).or_else(|| of_time(parts.time?, name));
-    number.map(Value::Integer).or_else(|| of_place(value, name))
+    number.map(Value::Integer).or_else(|| of_timezone(value, name))
 }
 
 fn of_date(date: Date, name: &str) -> Option<i64> {
@@ -49,7 +49,7 @@ fn of_time(nanoseconds: i64, name: &str) -> Option<i64> {
     })
 }
 
-fn of_place(value: &Value, name: &str) -> Option<Value> {
+fn of_timezone(value: &Value, name: &str) -> Option<Value> {
     let (offset, zone) = match value {
         Value::Time(time) => (time.offset_seconds, None),
         Value::DateTime(instant) => match &instant.zone {
@@ -74,7 +74,7 @@ fn of_place(value: &Value, name: &str) -> Option<Value> {
     })
 }
 
-/// Whole units, where months, days and seconds have no fixed relation. Within, too large a number is none.
+/// Months, days and seconds are not converted into each other. The inner `None` is an overflow.
 fn of_duration(duration: &Duration, name: &str) -> Option<Option<i64>> {
     let Duration { months, days, seconds, nanoseconds } = *duration;
     let nanoseconds = i64::from(nanoseconds);

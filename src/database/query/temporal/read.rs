@@ -1,4 +1,4 @@
-//! Dates and times of day as ISO 8601 writes them.
+//! Parses ISO 8601 dates and times.
 
 use super::{
     Problem,
@@ -16,7 +16,7 @@ const DATES: [&str; 15] = [
     "Qqrr",
 ];
 
-/// Times of day, in the same writing.
+/// Times of day, in the same notation.
 const TIMES: [&str; 5] = ["hh", "hh:ii", "hhii", "hh:ii:ss", "hhiiss"];
 
 /// Reads a day, such as `2015-07-21`, `2015-W30-2`, `2015-202` or `-0044-03-15`.
@@ -42,15 +42,15 @@ pub(super) fn time(text: &str) -> Result<i64, Problem> {
     fields.time(None)
 }
 
-/// Reads a time of day and the place that tells it, such as `21:40:32.142+01:00[Europe/Stockholm]`.
-pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<TimeZone>), Problem> {
-    let (time_of_day, place) = text.split_at(text.find(['Z', 'z', '+', '-', '[']).unwrap_or(text.len()));
-    let (offset, zone) = match place.strip_suffix(']').and_then(|place| place.split_once('[')) {
+/// Reads a time of day and its time zone, such as `21:40:32.142+01:00[Europe/Stockholm]`.
+pub(super) fn time_and_timezone(text: &str) -> Result<(i64, Option<TimeZone>), Problem> {
+    let (time_of_day, timezone) = text.split_at(text.find(['Z', 'z', '+', '-', '[']).unwrap_or(text.len()));
+    let (offset, zone) = match timezone.strip_suffix(']').and_then(|timezone| timezone.split_once('[')) {
         Some((offset, zone)) => (offset, Some(TimeZone::parse(zone)?)),
-        None => (place, None),
+        None => (timezone, None),
     };
     let offset = if offset.is_empty() { None } else { Some(TimeZone::parse(offset)?) };
-    let place = match (zone, offset) {
+    let timezone = match (zone, offset) {
         (Some(TimeZone::Zone(name, _)), Some(TimeZone::Offset(offset))) => {
             Some(TimeZone::Zone(name, Some(offset)))
         }
@@ -62,19 +62,19 @@ pub(super) fn time_and_place(text: &str) -> Result<(i64, Option<TimeZone>), Prob
         }
         (zone, offset) => zone.or(offset),
     };
-    Ok((time(time_of_day)?, place))
+    Ok((time(time_of_day)?, timezone))
 }
 
-/// Reads a day, and a time of day and a place if they are there.
+/// Reads a date, with an optional time of day and time zone.
 pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
     let Some((day, clock)) = text.split_once('T') else {
-        return Ok(Parts { date: Some(date(text)?), time: None, place: None });
+        return Ok(Parts { date: Some(date(text)?), time: None, timezone: None });
     };
-    let (time, place) = time_and_place(clock)?;
+    let (time, timezone) = time_and_timezone(clock)?;
     let date = date(day)?;
-    // An offset that does not hold in the zone says that one of the two is wrong.
-    if let Some(place @ TimeZone::Zone(name, Some(offset))) = &place
-        && time_zone::offset_of(&place.instant(clock::join(date, time)?)?.zone) != *offset
+    // An offset that the zone does not have at that time is an error.
+    if let Some(timezone @ TimeZone::Zone(name, Some(offset))) = &timezone
+        && time_zone::offset_of(&timezone.instant(clock::join(date, time)?)?.zone) != *offset
     {
         return Err(Problem::Argument(format!(
             "the offset in '{}' does not hold in {name} at that time (tzdata {}): remove the offset or the zone",
@@ -82,7 +82,7 @@ pub(super) fn date_and_time(text: &str) -> Result<Parts, Problem> {
             zones::version()
         )));
     }
-    Ok(Parts { date: Some(date), time: Some(time), place })
+    Ok(Parts { date: Some(date), time: Some(time), timezone })
 }
 
 /// The fields of a time of day, or of an offset from UTC.
@@ -103,7 +103,7 @@ pub(super) fn clock_fields(text: &str) -> Option<Fields> {
 /// The fields of a day.
 pub(super) fn date_fields(text: &str) -> Option<Fields> {
     let signed = text.starts_with(['+', '-']);
-    // A year without a sign has four digits, and more may follow at once. With one it has all that there are.
+    // A year without a sign has four digits, and other fields may follow at once. A signed year takes all digits.
     let digits = if signed { 1 + text[1..].bytes().take_while(u8::is_ascii_digit).count() } else { 4 };
     let (year, rest) = text.split_at_checked(digits)?;
     let magnitude = number(&year[usize::from(signed)..]).filter(|_| digits <= 10)?;

@@ -24,7 +24,7 @@ pub fn from_text(kind: &str, text: &str) -> Option<Value> {
         return create::parse(kind, text).ok()?.value(kind, &EPOCH).ok();
     };
     let parts = create::parse(kind, text).ok()?;
-    match (&parts.place, parts.value(kind, &EPOCH).ok()?) {
+    match (&parts.timezone, parts.value(kind, &EPOCH).ok()?) {
         (Some(TimeZone::Offset(offset)), Value::DateTime(instant)) if is_zone_name(name) => {
             Some(Value::DateTime(DateTime { zone: Zone::Named(name.into(), *offset), ..instant }))
         }

@@ -44,7 +44,7 @@ fn value(text: &str) -> Value {
 }
 
 #[test]
-fn text_says_a_value() {
+fn text_parses_to_a_value() {
     for (function, argument, expected) in [
         ("date", "2024-Q1-91", "2024-03-31"),
         ("date", "2024Q4", "2024-10-01"),
@@ -78,7 +78,7 @@ fn text_says_a_value() {
 }
 
 #[test]
-fn clocks_pass_over_an_hour_and_repeat_one() {
+fn daylight_saving_has_a_gap_and_an_overlap() {
     for (argument, expected) in [
         ("2024-03-31T02:30[Europe/Berlin]", "2024-03-31T03:30+02:00[Europe/Berlin]"),
         ("2024-03-31T02:30+01:00[Europe/Berlin]", "Argument"),
@@ -92,7 +92,7 @@ fn clocks_pass_over_an_hour_and_repeat_one() {
 }
 
 #[test]
-fn numbers_say_a_value() {
+fn components_make_a_value() {
     for (function, entries, expected) in [
         ("date", [("year", 2024), ("month", 2), ("day", 30)].as_slice(), "Argument"),
         ("date", &[("year", 2024), ("day", 3)], "Argument"),
@@ -157,7 +157,7 @@ fn values_of_other_types_are_taken_apart() {
 }
 
 #[test]
-fn now_is_what_the_caller_says() {
+fn the_current_time_comes_from_the_caller() {
     for (function, arguments, expected) in [
         ("datetime", vec![], "2024-03-31T00:30Z"),
         ("date.transaction", vec![], "2024-03-31"),

@@ -1,4 +1,4 @@
-//! Temporal values as ISO 8601 writes them.
+//! Formats temporal values in ISO 8601.
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -66,7 +66,7 @@ impl Display for Date {
 }
 
 impl Display for LocalTime {
-    /// Seconds are there if they are not zero, and thousandths of them in threes.
+    /// Omits zero seconds, and writes their fraction in groups of three digits.
     fn fmt(&self, text: &mut Formatter<'_>) -> Result {
         let time = clock::of_day(self.nanoseconds);
         write!(text, "{:02}:{:02}", time / NANOSECONDS_OF_HOUR, time / NANOSECONDS_OF_MINUTE % 60)?;
@@ -125,7 +125,7 @@ impl Display for Offset {
 impl Display for Duration {
     /// What is zero is left out, and each other part has its own sign.
     fn fmt(&self, text: &mut Formatter<'_>) -> Result {
-        // Nanoseconds count up from the second below, so that a negative length is nearer to zero than its seconds.
+        // The nanoseconds are never negative, so a negative duration is nearer to zero than its seconds.
         let up = self.seconds < 0 && self.nanoseconds > 0;
         let seconds = self.seconds + i64::from(up);
         let nanoseconds = i64::from(self.nanoseconds);

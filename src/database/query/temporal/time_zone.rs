@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{DateTime, LocalDateTime, Zone, excerpt::excerpt};
 
-/// No place on Earth is further from UTC, in seconds.
-const FURTHEST: i32 = 18 * 3600;
+/// The largest offset from UTC, in seconds.
+const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
 
 /// A fixed offset, or a zone of the time zone database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl TimeZone {
     }
 
     /// The instant in this zone.
-    pub(super) fn tell(&self, seconds: i64, nanoseconds: u32) -> Result<DateTime, Problem> {
+    pub(super) fn at_instant(&self, seconds: i64, nanoseconds: u32) -> Result<DateTime, Problem> {
         let zone = match self {
             Self::Offset(offset) => Zone::Offset(*offset),
             Self::Zone(name, _) => Zone::Named(Arc::clone(name), Rules::named(name)?.offset(seconds)?),
@@ -72,24 +72,24 @@ impl TimeZone {
     pub(super) fn instant(&self, local: LocalDateTime) -> Result<DateTime, Problem> {
         let (name, preferred) = match self {
             Self::Offset(offset) => {
-                return self.tell(local.seconds.saturating_sub(i64::from(*offset)), local.nanoseconds);
+                return self.at_instant(local.seconds.saturating_sub(i64::from(*offset)), local.nanoseconds);
             }
             Self::Zone(name, preferred) => (name, *preferred),
         };
         let rules = Rules::named(name)?;
-        let told_at = |offset: i32| local.seconds.saturating_sub(i64::from(offset));
-        let holds = |offset: i32| Ok(rules.offset(told_at(offset))? == offset);
+        let utc_seconds = |offset: i32| local.seconds.saturating_sub(i64::from(offset));
+        let holds = |offset: i32| Ok(rules.offset(utc_seconds(offset))? == offset);
         let offset = match preferred {
             Some(preferred) if holds(preferred)? => preferred,
             _ => {
-                // No offset is as large as a day: these are the ones before and after a change that is near.
+                // No offset is as large as a day, so these are the offsets before and after a nearby transition.
                 let before = rules.offset(local.seconds.saturating_sub(SECONDS_OF_DAY))?;
                 let after = rules.offset(local.seconds.saturating_add(SECONDS_OF_DAY))?;
                 if holds(before)? || !holds(after)? { before } else { after }
             }
         };
-        // Where the time was passed over, this is the offset from before, and another one holds at the instant.
-        self.tell(told_at(offset), local.nanoseconds)
+        // In a gap this is the offset before the transition, and another one holds at the instant.
+        self.at_instant(utc_seconds(offset), local.nanoseconds)
     }
 }
 
@@ -121,7 +121,7 @@ fn prefixed_offset(text: &str) -> Option<i32> {
 fn offset(text: &str) -> Option<i32> {
     let magnitude = read::clock_fields(text.get(1..)?)?.time(None).ok()?;
     let seconds = i32::try_from(magnitude / clock::NANOSECONDS_OF_SECOND).ok()?;
-    let is_offset = seconds <= FURTHEST && magnitude % clock::NANOSECONDS_OF_SECOND == 0;
+    let is_offset = seconds <= OFFSET_SECONDS_MAX && magnitude % clock::NANOSECONDS_OF_SECOND == 0;
     is_offset.then_some(if text.starts_with('-') { -seconds } else { seconds })
 }
 

@@ -1,4 +1,4 @@
-//! `date.truncate()` and the same of the other types: where a year, a week, an hour and so on start.
+//! `date.truncate()` and its equivalents for the other types.
 
 use super::{
     Problem,
@@ -22,7 +22,7 @@ const TIME_UNITS: [(&str, i64); 5] = [
     ("microsecond", 1000),
 ];
 
-/// The start of the unit that the value is in, or else `now`, with what the map says.
+/// Truncates the value, or else `now`, to a unit, and applies the map.
 pub(super) fn truncate(
     kind: Kind,
     unit: &str,

@@ -140,7 +140,7 @@ async fn expire(args: ExpireArgs) -> Result<(), ClusterError> {
         count += expiry.count();
         if !args.dry_run {
             let progress = Progress::new(name, expiry.count() as u64);
-            expiry.run(&|| progress.one_more()).await?;
+            expiry.run(&|| progress.increment()).await?;
         }
     }
     let text = || format!("{count} objects {} deleted", if args.dry_run { "would be" } else { "are" });
@@ -149,5 +149,5 @@ async fn expire(args: ExpireArgs) -> Result<(), ClusterError> {
 
 fn counter(what: &'static str) -> impl Fn() + Sync {
     let count = Mutex::new(Count::new(what));
-    move || count.lock().unwrap_or_else(PoisonError::into_inner).one_more()
+    move || count.lock().unwrap_or_else(PoisonError::into_inner).increment()
 }

@@ -85,7 +85,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
         if args.location.database.is_some() { Vec::new() } else { others(&fetched, &args.without, as_of)? };
 
     let progress = Progress::new("restore", Backup::steps(&fetched.manifest, None));
-    Backup::check(backup.path(), &fetched.manifest, &|| progress.one_more())?
+    Backup::check(backup.path(), &fetched.manifest, &|| progress.increment())?
         .restore(restore::first_node(&inner), None)?;
     drop((progress, backup));
 
@@ -131,7 +131,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), ClusterError> {
     let data_dir = settings.data_dir.display().to_string();
     let summary = json!({ "data_dir": data_dir, "node": settings.node_id.0, "databases": summaries });
     output::print(args.output.output, &summary, || format!("{} databases in {data_dir}", summaries.len()))?;
-    restore::tell_how_to_start(&settings);
+    restore::print_start_hint(&settings);
     Ok(())
 }
 

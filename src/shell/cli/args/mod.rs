@@ -1,4 +1,4 @@
-//! The command line, as types.
+//! The command line's definition for clap.
 
 mod backup;
 mod client;

@@ -7,7 +7,7 @@ use kotoba_rpc::error::ClusterError;
 
 use super::load::{SERIAL, Written};
 
-/// What the histories say about what was acknowledged.
+/// The result of checking the acknowledged writes against the histories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Findings {
     pub(super) acknowledged: u64,

@@ -1,5 +1,5 @@
-//! Clients that update entities, each entity by one client, one update after the other, each with the
-//! next serial number: so its history must hold every acknowledged number once, in order.
+//! The demo's write load. Each entity has one client, which updates it sequentially with increasing serial numbers. So its history must
+//! hold every acknowledged number exactly once, in order.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use crate::import::identity_of_node;
 /// The property that holds the serial number.
 pub(super) const SERIAL: &str = "serial";
 
-/// What one entity was told, and what was acknowledged of it.
+/// The writes sent to one entity, and their outcomes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Written {
     pub(super) cid: Cid,
@@ -35,7 +35,7 @@ impl Written {
         Self { cid, partition, sent: 0, acknowledged: Vec::new() }
     }
 
-    /// Sends the next number. An unknown outcome stays unknown: the number may or may not be there.
+    /// Sends the next number. A write with an unknown outcome may or may not have taken effect.
     async fn write_next(&mut self, client: &Client) -> Result<(), ClusterError> {
         self.sent += 1;
         match client.execute(update(self.cid, self.sent), Some(self.partition)).await {
@@ -54,7 +54,7 @@ fn update(cid: Cid, serial: i64) -> v1::Operation {
     v1::Operation { kind: Some(v1::operation::Kind::UpdateNode(update)) }
 }
 
-/// The clients at work.
+/// The running clients.
 #[derive(Debug)]
 pub(super) struct Load {
     stop: Arc<AtomicBool>,
@@ -91,7 +91,7 @@ impl Load {
         busiest.map_or((PartitionId(0), 0), |(partition, count)| (*partition, *count))
     }
 
-    /// Lets every client finish what it is doing.
+    /// Waits for each client's current write.
     pub(super) async fn stop(mut self) -> Result<Vec<Written>, ClusterError> {
         self.stop.store(true, Ordering::Relaxed);
         let mut written = Vec::new();
@@ -132,7 +132,7 @@ fn partition_count(client: &Client) -> Result<u32, ClusterError> {
     client.partition_count().ok_or_else(|| ClusterError::Unavailable("the partitions are not known".into()))
 }
 
-/// A node of its own in one partition, written to measure how long that partition takes no writes.
+/// A dedicated node in one partition, which is written to measure the failover time.
 #[derive(Debug)]
 pub(super) struct Probe {
     client: Client,
@@ -165,7 +165,7 @@ impl Probe {
         Err(ClusterError::new(ErrorCode::Internal, "no key falls into the partition"))
     }
 
-    /// Writes, from now on, until a write is acknowledged; measures from `killed_at`.
+    /// Writes until a write is acknowledged, and measures the time since `killed_at`.
     pub(super) async fn write_until_acknowledged(
         mut self,
         killed_at: Instant,

@@ -25,13 +25,13 @@ use super::{
     verify,
 };
 
-/// The dependencies of a program, as `cargo metadata` tells them.
+/// A program's dependency graph, from `cargo metadata`.
 const GRAPH: &str = include_str!("cargo_metadata.json");
-/// What the demo ends with.
+/// The demo's final query.
 const QUERY: &str = "MATCH (a)-[:depends_on]->(b) RETURN b.name AS package, count(DISTINCT a) AS users ORDER BY users DESC, package LIMIT 5";
 const WRITERS: usize = 8;
-/// How long writers write before the kill, and after the next leader is there.
-const WRITING: Duration = Duration::from_secs(2);
+/// How long clients write before the kill, and after the failover.
+const LOAD_DURATION: Duration = Duration::from_secs(2);
 /// How long the cluster may take to serve, and the killed node to catch up.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
@@ -39,22 +39,22 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
     let stop = stop_signal()?;
     tokio::pin!(stop);
-    let story = Story { output: args.output.output };
+    let commentary = Commentary { output: args.output.output };
     let mut processes = Processes::prepare()?;
     let acted = tokio::select! {
         biased;
         _ = &mut stop => None,
-        acted = act(&mut processes, &story) => Some(acted?),
+        acted = act(&mut processes, &commentary) => Some(acted?),
     };
     let Some(result) = acted else {
         processes.stop().await;
         return Err(ClusterError::new(ErrorCode::NotRunning, "the demo was interrupted"));
     };
-    output::print(story.output, &result.json(), || result.sentence())?;
+    output::print(commentary.output, &result.json(), || result.sentence())?;
     let code = if result.passed() { ExitCode::SUCCESS } else { ExitCode::from(1) };
     if !args.once {
-        story.say(&processes.how_to_talk_to_them());
-        story.say(&format!(
+        commentary.say(&processes.connection_hint());
+        commentary.say(&format!(
             "Change this one: [:depends_on*1..3] counts indirect users too, b.license ranks licences.\n\n  \
              kotoba-cluster query \"{QUERY}\"\n"
         ));
@@ -64,15 +64,15 @@ pub(super) async fn run(args: DemoArgs) -> Result<ExitCode, ClusterError> {
     Ok(code)
 }
 
-/// Messages for people: on standard output where tables are asked for.
-struct Story {
+/// Prints the demo's commentary, on standard output if the format is `table`.
+struct Commentary {
     output: Output,
 }
 
-impl Story {
+impl Commentary {
     fn say(&self, text: &str) {
         match self.output {
-            // A reader that is gone does not stop the demo.
+            // A closed pipe does not stop the demo.
             Output::Table => drop(output::line(text)),
             Output::Json => output::message(text),
         }
@@ -123,61 +123,61 @@ fn milliseconds(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 10_000.0).round() / 10.0
 }
 
-async fn act(processes: &mut Processes, story: &Story) -> Result<Outcome, ClusterError> {
-    story.say(&format!("Starting three nodes, data under {} …", processes.directory().display()));
+async fn act(processes: &mut Processes, commentary: &Commentary) -> Result<Outcome, ClusterError> {
+    commentary.say(&format!("Starting three nodes, data under {} …", processes.directory().display()));
     processes.start_all()?;
     let options = ClientOptions { deadline: WAIT_TIMEOUT, ..ClientOptions::default() };
     let client = Client::connect(processes.addresses(), options).await?;
     let began = Instant::now();
     serving(&client, processes).await?;
-    story.say(&format!("They serve after {:.0} ms.", milliseconds(began.elapsed())));
+    commentary.say(&format!("They serve after {:.0} ms.", milliseconds(began.elapsed())));
 
     let lines = import::lines_of_cargo_metadata(GRAPH)?;
     let (report, nodes) = import::import_text(&client, &lines).await?;
-    story.say(&format!(
+    commentary.say(&format!(
         "Imported the dependency graph of a program: {} operations in {:.2} s, {} fsyncs.",
         report.acknowledged, report.seconds, report.fsyncs
     ));
 
     let load = Load::start(&client, nodes, WRITERS)?;
-    sleep(WRITING).await;
+    sleep(LOAD_DURATION).await;
     let (partition, writes) = load.busiest();
     let leader = leader_of(&client, processes, partition).await?;
     let probe = Probe::prepare(&client, partition).await?;
-    story.say(&format!(
+    commentary.say(&format!(
         "{WRITERS} clients update it; partition {} is the busiest ({writes} writes), led by {}.",
         partition.0,
         processes.name(leader)
     ));
-    story.say(&format!("kill -9 {} ({})", processes.pid(leader)?, processes.name(leader)));
+    commentary.say(&format!("kill -9 {} ({})", processes.pid(leader)?, processes.name(leader)));
     let killed_at = Instant::now();
     processes.kill(leader)?;
     let probed = probe.write_until_acknowledged(killed_at).await?;
     let new_leader = leader_of(&client, processes, partition).await?;
-    story.say(&format!(
+    commentary.say(&format!(
         "{:.0} ms later partition {} acknowledged the next write; its leader is {}.",
         milliseconds(probed.failover),
         partition.0,
         processes.name(new_leader)
     ));
-    sleep(WRITING).await;
-    story.say(&format!("Restarting {} while the clients go on …", processes.name(leader)));
+    sleep(LOAD_DURATION).await;
+    commentary.say(&format!("Restarting {} while the clients go on …", processes.name(leader)));
     let restarted = Instant::now();
     processes.start(leader)?;
-    sleep(WRITING / 2).await;
+    sleep(LOAD_DURATION / 2).await;
     let mut written = load.stop().await?;
     written.push(probed.written);
     caught_up(&client, processes).await?;
-    story.say(&format!("It caught up {:.1} s after its start.", restarted.elapsed().as_secs_f64()));
+    commentary.say(&format!("It caught up {:.1} s after its start.", restarted.elapsed().as_secs_f64()));
 
     let findings = check::check(&client, &written).await?;
-    story.say(&format!(
+    commentary.say(&format!(
         "Searched the histories for every acknowledged write: {} found.",
         findings.acknowledged - findings.lost
     ));
     let digests_equal = verify::verify(&client).await?.equal();
     let table = query::table(&client, QUERY).await?;
-    story.say(&format!(
+    commentary.say(&format!(
         "\nWhich packages do most others depend on?\n\n$ kotoba-cluster query \"{QUERY}\"\n{table}"
     ));
     Ok(Outcome { findings, killed: processes.name(leader), failover: probed.failover, digests_equal })
@@ -204,7 +204,7 @@ async fn caught_up(client: &Client, processes: &mut Processes) -> Result<(), Clu
     .await
 }
 
-/// Asks until the answer is yes. Not being reachable is a no; a process that ended is an error.
+/// Polls a condition. An unreachable node counts as false, and a process that has exited is an error.
 async fn wait_until(
     processes: &mut Processes,
     what: &str,
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_embedded_graph_is_one_and_tells_nothing_of_a_machine() {
+    fn the_embedded_graph_is_valid_and_has_no_machine_details() {
         let lines = import::lines_of_cargo_metadata(GRAPH).unwrap();
         assert!(lines.lines().count() > 500, "{}", lines.lines().count());
         for trace in ["file://", "registry+", "/home/", "/root/"] {

@@ -1,4 +1,4 @@
-//! Three nodes as processes of this very program. They end with the demo, however it ends.
+//! Three nodes as child processes of this program. They exit with the demo, however it ends.
 
 use std::{
     env, fs,
@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(20);
 /// Lines of a failed node's log that are shown.
 const LOG_LINES: usize = 12;
 
-/// One of the three.
+/// The index of one of the three nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NodeIndex(usize);
 
@@ -58,7 +58,7 @@ impl Processes {
         &self.path
     }
 
-    /// Leaves the data and the logs in place for whoever looks for a mistake.
+    /// Keeps the data and the logs, for debugging.
     pub(super) fn keep(&mut self) -> &Path {
         if let Some(directory) = self.directory.take() {
             let _ = directory.keep();
@@ -112,7 +112,7 @@ impl Processes {
         Ok(child.id())
     }
 
-    /// SIGKILL: the process gets no chance to do anything more.
+    /// Sends SIGKILL.
     pub(super) fn kill(&mut self, node: NodeIndex) -> Result<(), ClusterError> {
         let name = self.name(node);
         let mut child = self.children[node.0].take().ok_or_else(|| gone(&name))?;
@@ -122,7 +122,7 @@ impl Processes {
             .map_err(|error| ClusterError::new(ErrorCode::Internal, format!("cannot kill {name}: {error}")))
     }
 
-    /// An error where a process has ended that should run.
+    /// Fails if a process has exited unexpectedly.
     pub(super) fn check_alive(&mut self) -> Result<(), ClusterError> {
         for node in (0..NODES).map(NodeIndex) {
             let ended = self.children[node.0].as_mut().and_then(|child| child.try_wait().ok().flatten());
@@ -140,7 +140,7 @@ impl Processes {
         Ok(())
     }
 
-    pub(super) fn how_to_talk_to_them(&self) -> String {
+    pub(super) fn connection_hint(&self) -> String {
         let (endpoints, first) = (self.addresses.join(","), &self.addresses[0]);
         format!(
             "\nThe three nodes stay up until ctrl-c. See them and the graph in a browser:\n\n  \
@@ -154,7 +154,7 @@ impl Processes {
         )
     }
 
-    /// Stops all, gracefully where they let themselves.
+    /// Stops all processes, gracefully if possible.
     pub(super) async fn stop(&mut self) {
         for child in self.children.iter().flatten() {
             let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
@@ -192,7 +192,7 @@ fn gone(name: &str) -> ClusterError {
     ClusterError::new(ErrorCode::NotRunning, format!("node {name} is not running"))
 }
 
-/// All are held until all are found, so that they differ.
+/// All listeners stay open until the end, so that the ports differ.
 fn free_addresses() -> std::io::Result<Vec<String>> {
     let listeners = (0..NODES)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))

@@ -39,10 +39,10 @@ use super::{
     progress::Count,
 };
 
-/// As many as an answer may hold.
+/// The largest page that a response may hold.
 const PAGE: u32 = ANSWER_ENTITIES_MAX as u32;
-/// Partitions that are read ahead of the one that is written down.
-const AHEAD: usize = 3;
+/// Partitions that are read ahead of the one being written.
+const READ_AHEAD_PARTITIONS: usize = 3;
 const BLOCKS_IN_FLIGHT: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -84,7 +84,7 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
     };
     let partitions = client.partitions().await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
-    // Edges name their ends by keys, and an end may live in any partition: nodes first.
+    // Nodes come first, because edges name their ends by key and an end may be in any partition.
     let mut names = Names::default();
     let mut table = (args.format == Format::Csv).then(table::Table::new).transpose()?;
     let mut progress = Count::new("nodes and edges read");
@@ -99,7 +99,7 @@ pub(super) async fn run(args: ExportArgs) -> Result<ExitCode, ClusterError> {
             }
             .begin()
         });
-        let mut ahead: VecDeque<Pages> = scans.by_ref().take(AHEAD).collect();
+        let mut ahead: VecDeque<Pages> = scans.by_ref().take(READ_AHEAD_PARTITIONS).collect();
         while let Some(mut pages) = ahead.pop_front() {
             ahead.extend(scans.next());
             while let Some(page) = pages.recv().await {
@@ -128,7 +128,7 @@ struct Scan {
     partition: PartitionId,
     kind: Kind,
     from: ReadFrom,
-    /// `None`: each page has whatever a replica holds then, which needs no majority.
+    /// `None`: each page is an eventual read of a replica, which needs no majority.
     snapshot: Option<u64>,
 }
 
@@ -166,7 +166,7 @@ impl Scan {
         Ok(page)
     }
 
-    /// Reads on while what was read is written down.
+    /// Reads ahead in a background task.
     fn begin(self) -> Pages {
         let (pages, read) = mpsc::channel(1);
         kotoba_runtime::spawn(async move {
@@ -180,7 +180,7 @@ impl Scan {
                         .map(|entity| Line::of(page.marks.remove(&entity.cid), entity))
                         .collect()
                 });
-                // Nobody waits for more once an export has failed.
+                // The receiver is dropped when an export fails.
                 if pages.send(page).await.is_err() {
                     return;
                 }
@@ -190,12 +190,11 @@ impl Scan {
     }
 }
 
-/// What the lines call the nodes: by their keys, or their CIDs where they have none. A name that another node
-/// has already taken gets the CID behind it, so that every name in the file means one node.
+/// The exported names of nodes: the key, or else the CID. A name that is already taken gets the CID as a suffix, so all are unique.
 #[derive(Debug, Default)]
 struct Names {
     taken: HashSet<String>,
-    /// Of nodes that are not called by their CIDs.
+    /// The names of the nodes that are not named by their CIDs.
     by_cid: hashed::HashMap<String, String>,
 }
 
@@ -203,7 +202,7 @@ impl Names {
     fn call(&mut self, cid: String, key: String) -> String {
         let mut name = if key.is_empty() { cid.clone() } else { key };
         while !self.taken.insert(name.clone()) {
-            // The whole must still be a key.
+            // The result must still be a valid key.
             let room = LABEL_BYTES_MAX.saturating_sub(cid.len() + 1);
             name.truncate(name.floor_char_boundary(room));
             name = format!("{name}#{cid}");
@@ -258,7 +257,7 @@ impl Line {
         )
     }
 
-    /// Writes it down. Notes the names of nodes.
+    /// Writes the line, and records a node's name.
     fn write(self, names: &mut Names, out: &mut impl Write) -> io::Result<()> {
         let (properties, entity) = (self.content(), self.entity);
         let mut member = |before: &str, text: &str| {

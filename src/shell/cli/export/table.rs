@@ -74,7 +74,7 @@ impl Table {
     }
 }
 
-/// A text that no spreadsheet runs, and that comes back as it is.
+/// A cell that is guarded against formula injection, and that round-trips.
 fn cell(text: &str) -> String {
     let text = formula::guard(text);
     let is_plain =

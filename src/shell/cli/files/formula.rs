@@ -1,7 +1,7 @@
-//! Texts in CSV files that no spreadsheet runs as formulas.
+//! Guards CSV cells against formula injection in spreadsheets.
 //!
-//! A spreadsheet that divides cells at semicolons or tabs does not heed the quotes of a file with commas: for it a cell also begins
-//! behind those, and behind the end of a line.
+//! A spreadsheet that splits cells at semicolons or tabs ignores the quotes of a comma-separated file. So a formula can also begin after
+//! those separators, and after a line end.
 
 const DIVIDERS: [char; 4] = [';', '\t', '\r', '\n'];
 
@@ -29,7 +29,7 @@ pub(crate) fn guard(text: &str) -> String {
     guarded
 }
 
-/// Takes them away again.
+/// Removes the guards.
 pub(crate) fn unguard(text: &str) -> String {
     let parts = text.split_inclusive(DIVIDERS).enumerate();
     parts

@@ -1,4 +1,4 @@
-//! Files as people save them, and temporary ones that keep the memory flat.
+//! Input and output files, and temporary files that bound memory use.
 
 pub(super) mod dialect;
 pub(super) mod formula;

@@ -25,7 +25,7 @@ pub(crate) fn temporary_directory(prefix: &str, parent: &Path) -> io::Result<Tem
     tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
 }
 
-/// Closes the file that a shell has created for `> FILE`, with the rights of its umask.
+/// Restricts the permissions of the file that a shell has created for `> FILE`, which follow its umask.
 pub(crate) fn close_standard_output() {
     if let Ok(output) = io::stdout().as_fd().try_clone_to_owned() {
         close_if_empty(&output.into());

@@ -59,7 +59,7 @@ impl Text {
         Ok(BufReader::with_capacity(1 << 16, &self.0))
     }
 
-    /// How it begins.
+    /// The first bytes.
     pub(crate) fn head(&self) -> Result<String, ClusterError> {
         Ok(String::from_utf8_lossy(&self.first_bytes()?).into_owned())
     }
@@ -71,7 +71,7 @@ impl Text {
         Ok(!b"\r\n\x1a".contains(&last[0]))
     }
 
-    /// Shows the lines that are not blank, with their numbers.
+    /// Visits the lines that are not blank, with their numbers.
     pub(crate) fn lines(
         &self,
         line: &mut dyn FnMut(u64, &str) -> Result<(), ClusterError>,
@@ -96,7 +96,7 @@ impl Text {
     }
 }
 
-/// What messages call a file.
+/// A file's name in messages.
 pub(crate) fn name_of(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }

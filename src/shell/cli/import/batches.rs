@@ -82,7 +82,7 @@ impl<'s> Batcher<'s> {
                 .ok_or_else(|| errors::malformed("the response to a batch counts too many entities"))?
                 as u64;
             tally.add(&Tally { created: created.into(), unchanged, ..Tally::default() });
-            (0..u64::from(created) + unchanged).for_each(|_| progress.one_more());
+            (0..u64::from(created) + unchanged).for_each(|_| progress.increment());
             refused.sort_unstable();
             let singles = (0..)
                 .zip(self.steps.drain(..).zip(&request.blocks))

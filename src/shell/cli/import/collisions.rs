@@ -1,4 +1,4 @@
-//! Key collisions: a file's keys name nodes of the cluster that stand for something else.
+//! Detects key collisions: a file's key names an unrelated node in the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ struct Node {
 
 /// The nodes of a file whose labels do not tell whether they are the cluster's.
 struct Overlap {
-    /// The first of them, and what is said about it.
+    /// The first of them, and its message.
     first: (Place, String),
     /// The names of their properties beside the key: in the file, and in the cluster.
     names: [BTreeSet<String>; 2],
@@ -47,15 +47,15 @@ pub(super) async fn check(
     let compare = |record: Result<Record<String>, ClusterError>| async move {
         let record = record?;
         let known = named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
-        let there = known.there.map(|(there, _)| there).filter(|there| known.new != Some(*there));
+        let in_cluster = known.in_cluster.map(|(in_cluster, _)| in_cluster).filter(|in_cluster| known.new != Some(*in_cluster));
         // A CID names one node in any file.
-        let Some(there) = there.map(Cid::from_digest).filter(|there| record.name.parse() != Ok(*there))
+        let Some(in_cluster) = in_cluster.map(Cid::from_digest).filter(|in_cluster| record.name.parse() != Ok(*in_cluster))
         else {
             return Ok(None);
         };
         let from =
-            ReadFrom { partition: Some(partition_of(&there.to_bytes(), partitions)), ..ReadFrom::default() };
-        let Some(node) = client.entity(&there.to_string(), from.clone()).await? else { return Ok(None) };
+            ReadFrom { partition: Some(partition_of(&in_cluster.to_bytes(), partitions)), ..ReadFrom::default() };
+        let Some(node) = client.entity(&in_cluster.to_string(), from.clone()).await? else { return Ok(None) };
         let labels = marks_of(client, &node, from).await?.labels;
         let old = Node { labels, properties: properties_from_wire(node.properties)? };
         let new = Node { properties: record.properties()?, labels: record.marks.labels };
@@ -65,7 +65,7 @@ pub(super) async fn check(
     let (mut pairs, mut overlaps) =
         (stream::iter(nodes.read()?).map(compare).buffered(IN_FLIGHT), BTreeMap::new());
     while let Some(pair) = pairs.try_next().await? {
-        progress.one_more();
+        progress.increment();
         let Some((place, key, pair)) = pair.filter(|(_, _, pair)| !is_same_kind(pair)) else { continue };
         if let Some(what) = collision(&key, &pair) {
             return Err(refusal((place, what)));
@@ -103,7 +103,7 @@ fn describe(key: &str, pair: &[Node; 2]) -> String {
     format!("the key {key:?} names {new} here, and {old} in the cluster")
 }
 
-/// What speaks against their being one node.
+/// The evidence that they are different nodes.
 fn collision(key: &str, pair @ [new, old]: &[Node; 2]) -> Option<String> {
     let (own, other) = (key_columns(key, &new.properties), key_columns(key, &old.properties));
     let other_column = own.first().zip(other.first()).filter(|_| own.is_disjoint(&other));

@@ -120,10 +120,10 @@ struct Candidate {
 
 impl Candidate {
     fn of(record: &Record<Ends>, named: &SpillMap<Named>) -> Result<Option<Self>, ClusterError> {
-        let there = |name: &str| {
-            named.get(key_hash(name.as_bytes())).map(|known| known.and_then(|known| known.there))
+        let in_cluster = |name: &str| {
+            named.get(key_hash(name.as_bytes())).map(|known| known.and_then(|known| known.in_cluster))
         };
-        let Some((from, to)) = there(&record.name.from)?.zip(there(&record.name.to)?) else {
+        let Some((from, to)) = in_cluster(&record.name.from)?.zip(in_cluster(&record.name.to)?) else {
             return Ok(None);
         };
         let edge = EdgeBlock {
@@ -182,7 +182,7 @@ impl ExistingEdges {
     ) -> Result<Option<Self>, ClusterError> {
         let (mut samples, mut progress) = (BTreeMap::<_, Sample>::new(), Count::new("edges sampled"));
         for record in spools.edges.read()? {
-            progress.one_more();
+            progress.increment();
             if let Some(candidate) =
                 Candidate::of(&record?, &spools.named)?.filter(|it| it.reason != Reason::None)
             {
@@ -231,7 +231,7 @@ impl ExistingEdges {
         let (mut found, mut sources, mut has_any) = (Self::default(), Spool::new()?, false);
         let mut progress = Count::new("edges to compare");
         for candidate in candidates {
-            progress.one_more();
+            progress.increment();
             let Candidate { reason, edge, marks } = candidate?;
             if reason == Reason::None {
                 found.count_in_files(KeyHashes::of(edge, &marks)?.identity, false)?;

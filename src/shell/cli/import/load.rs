@@ -1,4 +1,4 @@
-//! What files say: each node and edge is checked, and handed to a sink.
+//! Validates the nodes and edges of the input files, and passes them to a sink.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +28,7 @@ use crate::{
     progress::Count,
 };
 
-/// Where something stands: the number of its file, and its own.
+/// A location in the input: the index of a file, and a line or record number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place(usize, u64);
 
@@ -43,7 +43,7 @@ impl Place {
     }
 }
 
-/// The names of the files, each with what is counted in it.
+/// The names of the files, each with the unit of its locations.
 #[derive(Debug, Default)]
 pub(super) struct Files(Vec<(String, &'static str)>);
 
@@ -95,7 +95,7 @@ impl<T> Record<T> {
     }
 }
 
-/// How many were left out for a reason, and where the first one stands.
+/// For each reason, the count of skipped records and the first one's location.
 pub(super) type Skipped = BTreeMap<&'static str, (u64, String)>;
 
 /// Why `--missing-nodes skip` leaves an edge out.
@@ -133,7 +133,7 @@ pub(super) struct Load<S: ?Sized = dyn Sink> {
     pub(super) rejects: Option<Rejects>,
     /// What was inferred, and what may be wrong with it.
     pub(super) notices: Vec<String>,
-    told: BTreeSet<(usize, &'static str)>,
+    noticed: BTreeSet<(usize, &'static str)>,
     /// The properties of each file that were reported to look like dates.
     date_properties: BTreeSet<(usize, String)>,
     pub(super) column_types: ColumnTypes,
@@ -155,7 +155,7 @@ impl<S: Sink> Load<S> {
             skipped: Skipped::new(),
             rejects: None,
             notices: Vec::new(),
-            told: BTreeSet::new(),
+            noticed: BTreeSet::new(),
             date_properties: BTreeSet::new(),
             column_types: ColumnTypes::default(),
             apoc_times: ApocTimes::default(),
@@ -169,12 +169,12 @@ impl<S: Sink> Load<S> {
 }
 
 impl<S: Sink + ?Sized> Load<S> {
-    /// What follows is of this file.
+    /// Begins the next file.
     pub(super) fn begin(&mut self, name: String) {
         self.files.0.push((name, "line"));
     }
 
-    /// Its numbers are not those of lines.
+    /// Sets the unit of the current file's locations, if they are not lines.
     pub(super) fn counts(&mut self, unit: &'static str) {
         if let Some(file) = self.files.0.last_mut() {
             file.1 = unit;
@@ -190,7 +190,7 @@ impl<S: Sink + ?Sized> Load<S> {
         self.skipped.entry(why).or_insert_with(|| (0, place.to_string())).0 += 1;
     }
 
-    /// Tells the user something about the current file, or about one of its lines.
+    /// Adds a notice about the current file, or about one of its lines.
     pub(super) fn notice(&mut self, number: Option<u64>, notice: impl fmt::Display) {
         let place = self.place(number.unwrap_or(0));
         let place = if number.is_some() {
@@ -198,12 +198,12 @@ impl<S: Sink + ?Sized> Load<S> {
         } else {
             self.files.position(place).0.to_owned()
         };
-        self.tell(format!("{place}: {notice}"));
+        self.add_notice(format!("{place}: {notice}"));
     }
 
-    /// For what holds for many rows.
+    /// Adds a notice at most once for each file.
     pub(super) fn notice_once(&mut self, notice: &'static str) {
-        if self.told.insert((self.files.0.len(), notice)) {
+        if self.noticed.insert((self.files.0.len(), notice)) {
             self.notice(None, notice);
         }
     }
@@ -213,7 +213,7 @@ impl<S: Sink + ?Sized> Load<S> {
         self.date_properties.insert((self.files.0.len(), property.to_owned()))
     }
 
-    pub(super) fn tell(&mut self, notice: String) {
+    pub(super) fn add_notice(&mut self, notice: String) {
         if !self.is_quiet {
             output::message(&output::visible(&notice));
         }
@@ -248,7 +248,7 @@ impl<S: Sink + ?Sized> Load<S> {
         self.sink.node(node)
     }
 
-    /// A node that an edge brings along.
+    /// Adds a node that only an edge implies.
     pub(super) fn imply(
         &mut self,
         number: u64,
@@ -296,7 +296,7 @@ impl<S: Sink + ?Sized> Load<S> {
     }
 
     fn checked(&mut self, marks: Marks, operation: &GraphOperation) -> Result<Extras, ClusterError> {
-        self.read.one_more();
+        self.read.increment();
         self.is_empty = false;
         self.has_marks |= !marks.labels.is_empty() || !marks.types.is_empty();
         let extras = Extras { marks, ..Extras::default() };
@@ -324,14 +324,14 @@ pub(super) fn missing_node(name: &str, within: &str) -> ClusterError {
     ClusterError::new(ErrorCode::EndpointMissing, what)
 }
 
-/// The identity of the node with this key and these first properties: what the cluster will answer.
+/// The CID that the cluster will give the node with this key and these initial properties.
 pub(crate) fn identity_of_node(key: &str, properties: Properties) -> Result<Cid, ClusterError> {
     first_block(key, properties, true).map(|block| Cid::of(&block))
 }
 
 fn first_block(key: &str, properties: Properties, is_plain: bool) -> Result<Bytes, ClusterError> {
     let mut node = NodeBlock { key: None, properties };
-    // An export calls a node without a key by its CID. Where the properties are still the first ones, that very node is meant.
+    // An export names a node without a key by its CID. If its properties are still the initial ones, it gets that CID again.
     match key.parse::<Cid>() {
         Ok(cid) if is_plain && cid == Cid::of(&node.encode()?) => {}
         _ => node.key = Some(key.to_owned()),

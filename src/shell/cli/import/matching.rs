@@ -1,7 +1,6 @@
-//! Finding the nodes that the cluster has for the names in the files.
+//! Resolves the names in the files to existing nodes.
 //!
-//! A key does not tell its partition, so each is asked for all keys. Where a partition has fewer nodes than that, reading them
-//! is cheaper.
+//! A key does not determine a partition, so each partition is asked for all keys. One that has fewer nodes than keys is scanned instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,12 +19,12 @@ use super::{
 };
 use crate::{connect::cid, files::at, names::shared_key, progress::Count};
 
-/// Keys of one question, and nodes of one page.
+/// Keys in one request, and nodes in one page.
 const AT_ONCE: usize = 1024;
 /// Partitions that are asked at a time.
 const PARTITIONS: usize = 8;
 
-/// Notes for each name what the cluster has. Returns whether it has any.
+/// Records the existing node of each name. Returns whether there is any.
 pub(super) async fn find(
     client: &Client,
     load: &mut Load<Spools>,
@@ -43,7 +42,7 @@ pub(super) async fn find(
         while let Some((partition, page)) = pages.try_next().await? {
             unread.extend((!page.done).then_some((partition, page.resume)));
             for node in &page.entities {
-                progress.one_more();
+                progress.increment();
                 has_any |= note(&mut load.sink.named, node)?;
             }
         }
@@ -53,7 +52,7 @@ pub(super) async fn find(
         let keys = names
             .by_ref()
             .take(AT_ONCE)
-            .inspect(|_| progress.one_more())
+            .inspect(|_| progress.increment())
             .map(|name| name.map(|(_, name)| name));
         let keys = &keys.collect::<Result<BTreeSet<_>, _>>()?;
         let asked: Vec<PartitionId> = unread.keys().copied().collect();
@@ -88,18 +87,18 @@ fn note(named: &mut SpillMap<Named>, node: &v1::Entity) -> Result<bool, ClusterE
         let Some(mut known) = named.get(name)? else { continue };
         is_named = true;
         let identity = *cid(&node.cid)?.digest();
-        match known.there {
+        match known.in_cluster {
             // Of several, the one that was created from the same content is meant.
-            Some((there, _)) if there == identity || known.new == Some(there) => continue,
+            Some((in_cluster, _)) if in_cluster == identity || known.new == Some(in_cluster) => continue,
             Some(_) if known.new != Some(identity) => known.is_shared = true,
-            Some(_) | None => (known.there, known.is_shared) = (Some((identity, node.generation)), false),
+            Some(_) | None => (known.in_cluster, known.is_shared) = (Some((identity, node.generation)), false),
         }
         named.set(name, known)?;
     }
     Ok(is_named)
 }
 
-/// Every name must mean one node, but for those of edges that may be left out.
+/// Every name must resolve to one node, except in edges that may be skipped.
 pub(super) fn check(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterError> {
     if !load.sink.has_cids {
         return each_is_known(load, may_lack);
@@ -120,7 +119,7 @@ pub(super) fn check(load: &mut Load<Spools>, may_lack: bool) -> Result<(), Clust
 fn each_is_known(load: &mut Load<Spools>, may_lack: bool) -> Result<(), ClusterError> {
     let mut progress = Count::new("keys checked");
     for name in load.sink.names.read()? {
-        progress.one_more();
+        progress.increment();
         let (place, name) = name?;
         let known = load.sink.named.get(key_hash(name.as_bytes()))?.unwrap_or_default();
         let error = match known.cid() {

@@ -1,8 +1,8 @@
-//! `import`: loads a graph from files, and updates by key what is there.
+//! `import`: loads a graph from files, and upserts by key.
 //!
-//! All files are read and checked first (`formats`, `load`), and their names are looked for in the cluster (`matching`), so that
-//! nothing is sent of files that are wrong somewhere. Then nodes are written, then edges (`steps`). Each write changes nothing
-//! where the cluster has what it says: so the same command goes on where one was stopped, and no file says how far it got.
+//! All files are parsed and validated first (`formats`, `load`), and their names are resolved in the cluster (`matching`), so invalid input
+//! writes nothing. Then nodes are written, then edges (`steps`). Each write is idempotent, so repeating the command resumes an interrupted
+//! import without a checkpoint file.
 //!
 //! With `--to-backup` the same readers feed `offline`, which needs no cluster. Cypher is run by `script`.
 
@@ -131,14 +131,14 @@ fn print_notices(skipped: &Skipped, options: &Options) {
     }
 }
 
-/// What an import came to.
+/// The result of an import.
 #[derive(Debug)]
 pub(super) struct Report {
     nodes: Tally,
     edges: Tally,
     pub(super) acknowledged: u64,
     pub(super) seconds: f64,
-    /// Of all nodes together, while the import ran.
+    /// The flushes of all nodes during the import.
     pub(super) fsyncs: u64,
 }
 
@@ -242,7 +242,7 @@ async fn import(client: &Client, load: &mut Load<Spools>, options: &Options) -> 
     for (((what, steps), count), tally) in stages.into_iter().zip(counts).zip(&mut tallies) {
         let progress = Progress::new(what, count);
         if options.dry_run {
-            cluster.foresee(steps, progress, tally).await?;
+            cluster.dry_run(steps, progress, tally).await?;
             continue;
         }
         let sent = cluster.send(steps, progress, files, tally).await;

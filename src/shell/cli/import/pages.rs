@@ -1,4 +1,4 @@
-//! A hash table in a temporary file, which needs no memory however large it grows.
+//! An on-disk hash table with constant memory use.
 //!
 //! The first bits of a hash name its page, so a look-up is one read. When a page overflows, all are split by one more bit.
 //! A page is a list of records, then zeros. A record is its length in one byte, the hash and the value.

@@ -1,10 +1,10 @@
-//! Equal edges are told apart by their count, which is the same when the files come again.
+//! Distinguishes equal edges by their ordinal, which is the same when the files are imported again.
 
 use kotoba_rpc::error::ClusterError;
 
 use super::spill_map::{KeyHash, SpillMap, key_hash};
 
-/// How often each edge came.
+/// The count of each edge so far.
 #[derive(Default)]
 pub(super) struct ParallelEdges(SpillMap<u64>);
 

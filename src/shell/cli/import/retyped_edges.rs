@@ -21,7 +21,7 @@ pub(super) async fn check(client: &Client, load: &mut Load<Spools>) -> Result<()
     let (Spools { edges, named, .. }, mut compared) = (&mut load.sink, 0);
     for edge in with_ends(edges.read()?.take(SCANNED_MAX), named) {
         let (edge, [from, to]) = edge?;
-        let Some(((from, _), (to, _))) = from.there.zip(to.there) else { continue };
+        let Some(((from, _), (to, _))) = from.in_cluster.zip(to.in_cluster) else { continue };
         if edge.marks.edge_key.is_some() || temporal_names(&edge).next().is_none() {
             continue;
         }

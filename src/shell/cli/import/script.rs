@@ -124,7 +124,7 @@ fn check(name: &str, text: &Text, leftover: &mut Option<&str>) -> Result<u64, Cl
             }
             Item::Statement(text) => {
                 statements += 1;
-                progress.one_more();
+                progress.increment();
                 dialects::track_temporary_label(&text, leftover);
                 Statement::parse_for_any_database(&text)
                     .map_err(|error| of_statement(error.code, &error.message))
@@ -272,7 +272,7 @@ impl Runner {
 
     fn count(&mut self, changes: Vec<(String, i64)>, statements: usize) {
         changes.into_iter().for_each(|(name, count)| *self.changes.entry(name).or_default() += count);
-        (0..statements).for_each(|_| self.progress.one_more());
+        (0..statements).for_each(|_| self.progress.increment());
     }
 }
 

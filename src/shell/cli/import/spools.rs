@@ -1,4 +1,4 @@
-//! The sink of an online import: what the files say waits in temporary files, until it is compared with the cluster and sent.
+//! The sink of an online import: it spools the records to temporary files, until they are compared with the cluster and sent.
 
 use kotoba_graph::Cid;
 use kotoba_rpc::error::ClusterError;
@@ -14,19 +14,19 @@ use crate::files::spool::Spool;
 /// What is known of a name.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Named {
-    /// The node that the files create for it, unless there is one.
+    /// The node that the files create for it, unless one exists.
     pub(super) new: Option<[u8; 32]>,
-    /// That node is only there for the edges of a list.
+    /// That node is only implied by an edge list.
     pub(super) is_implied: bool,
-    /// The node that the cluster has for it, and its life.
-    pub(super) there: Option<([u8; 32], u64)>,
-    /// The cluster has others of this key.
+    /// The existing node with this name, and its generation.
+    pub(super) in_cluster: Option<([u8; 32], u64)>,
+    /// The cluster has several nodes with this key.
     pub(super) is_shared: bool,
 }
 
 impl Named {
     pub(super) fn cid(&self) -> Option<Cid> {
-        self.there.map(|(there, _)| there).or(self.new).map(Cid::from_digest)
+        self.in_cluster.map(|(in_cluster, _)| in_cluster).or(self.new).map(Cid::from_digest)
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Spools {
     /// Nodes that are created unless the files or the cluster have them.
     pub(super) implied: Spool<Record<String>>,
     pub(super) edges: EdgeSpool,
-    /// Every name once, with where it stands first.
+    /// Every name once, with its first location.
     pub(super) names: Spool<(Place, String)>,
     pub(super) named: SpillMap<Named>,
     /// Whether any name is a CID.

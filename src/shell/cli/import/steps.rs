@@ -1,4 +1,4 @@
-//! The writes of an import: carried out thousands at a time, or only compared with what is there.
+//! The writes of an import. They are pipelined, or in a dry run only compared with the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +31,7 @@ use crate::{files::at, progress::Progress, properties::to_wire};
 /// One write.
 pub(super) struct Step {
     pub(super) place: Place,
-    /// The node, or the one that the edge leaves.
+    /// The node, or the edge's source.
     node: Cid,
     content: Content,
     action: Action,
@@ -40,25 +40,25 @@ pub(super) struct Step {
 enum Action {
     Create { key: String },
     Update { is_first: bool },
-    Connect { label: String, target: Cid, lives: (Option<u64>, Option<u64>) },
+    Connect { label: String, target: Cid, generations: (Option<u64>, Option<u64>) },
     UpdateEdge { edge: Cid },
 }
 
 pub(super) type Steps<'s> = &'s mut (dyn Iterator<Item = Result<Step, ClusterError>> + Send);
 
 impl Step {
-    /// Nothing for an implied node that is there without.
+    /// `None` for an implied node that is declared or already exists.
     pub(super) fn of_node(
         record: Record<String>,
         is_implied: bool,
         named: &SpillMap<Named>,
     ) -> Result<Option<Self>, ClusterError> {
         let known = named.get(key_hash(record.name.as_bytes()))?.unwrap_or_default();
-        let is_needed = !is_implied || (known.is_implied && known.there.is_none());
+        let is_needed = !is_implied || (known.is_implied && known.in_cluster.is_none());
         let Some(node) = known.cid().filter(|_| is_needed) else { return Ok(None) };
         let content = Content { properties: record.properties()?, marks: record.marks };
-        let action = match known.there {
-            Some((there, _)) => Action::Update { is_first: known.new == Some(there) },
+        let action = match known.in_cluster {
+            Some((in_cluster, _)) => Action::Update { is_first: known.new == Some(in_cluster) },
             // A node that is called by its own CID has no key.
             None if record.name.parse() == Ok(node) => Action::Create { key: String::new() },
             None => Action::Create { key: record.name },
@@ -66,21 +66,21 @@ impl Step {
         Ok(Some(Self { place: record.place, node, content, action }))
     }
 
-    /// Nothing where an end is missing. `existing` is the edge that has its key.
+    /// `None` if an end is missing. `existing` is the edge that has its key.
     pub(super) fn of_edge(
         record: &Record<Ends>,
         existing: Option<Cid>,
         [from, to]: [Named; 2],
     ) -> Result<Option<Self>, ClusterError> {
         let Some((node, target)) = from.cid().zip(to.cid()) else { return Ok(None) };
-        let lives = [from, to].map(|end| end.there.map(|(_, generation)| generation)).into();
+        let generations = [from, to].map(|end| end.in_cluster.map(|(_, generation)| generation)).into();
         let mut content = Content { properties: record.properties()?, marks: record.marks.clone() };
         let action = match existing {
             Some(edge) => {
                 content.marks.edge_key = None;
                 Action::UpdateEdge { edge }
             }
-            None => Action::Connect { label: record.name.label.clone(), target, lives },
+            None => Action::Connect { label: record.name.label.clone(), target, generations },
         };
         Ok(Some(Self { place: record.place, node, content, action }))
     }
@@ -94,9 +94,9 @@ impl Step {
                 let key = Some(key.clone()).filter(|key| !key.is_empty());
                 NodeBlock { key, properties: take(properties) }.encode_with(marks)?
             }
-            Action::Connect { label, target, lives: (from, to) } => {
+            Action::Connect { label, target, generations: (from, to) } => {
                 let [source_generation, target_generation] =
-                    [from, to].map(|life| life.map_or(Generation::FIRST, Generation));
+                    [from, to].map(|generation| generation.map_or(Generation::FIRST, Generation));
                 let edge = EdgeBlock {
                     label: label.clone(),
                     source: self.node,
@@ -141,15 +141,15 @@ impl Step {
         if is_update && *takes_marks { job.if_different() } else { job }
     }
 
-    /// What it would do.
-    async fn foresee(self, Cluster { client, partitions, .. }: &Cluster) -> Result<Change, ClusterError> {
+    /// The change that the write would make.
+    async fn dry_run(self, Cluster { client, partitions, .. }: &Cluster) -> Result<Change, ClusterError> {
         let from = ReadFrom {
             partition: Some(partition_of(&self.node.to_bytes(), *partitions)),
             ..ReadFrom::default()
         };
         let Content { properties, marks } = self.content;
         match self.action {
-            Action::Create { .. } | Action::Connect { lives: (None, _) | (_, None), .. } => {
+            Action::Create { .. } | Action::Connect { generations: (None, _) | (_, None), .. } => {
                 Ok(Change::Created)
             }
             Action::Update { .. } | Action::UpdateEdge { .. } => {
@@ -169,8 +169,8 @@ impl Step {
                 let is_same = marks.labels.is_subset(&marked.labels) && properties.iter().all(is_same);
                 Ok(if is_same { Change::Unchanged } else { Change::Changed })
             }
-            Action::Connect { label, target, lives: (Some(source_life), Some(target_life)) } => {
-                let [source_generation, target_generation] = [source_life, target_life].map(Generation);
+            Action::Connect { label, target, generations: (Some(source_generation), Some(target_generation)) } => {
+                let [source_generation, target_generation] = [source_generation, target_generation].map(Generation);
                 let edge = EdgeBlock {
                     label,
                     source: self.node,
@@ -186,7 +186,7 @@ impl Step {
     }
 }
 
-/// Where the writes go.
+/// The target of the writes.
 pub(super) struct Cluster {
     pub(super) client: Client,
     pub(super) partitions: u32,
@@ -194,30 +194,30 @@ pub(super) struct Cluster {
     pub(super) takes_batches: bool,
 }
 
-/// What has come of writes so far.
+/// The outcomes of the writes so far.
 #[derive(Default)]
-struct Answers {
+struct Outcomes {
     tally: Tally,
-    /// Unanswered ones, with what they do where the cluster does not tell.
-    under_way: BTreeMap<u64, (Place, Change)>,
+    /// The unanswered writes, each with the change to assume if the cluster reports none.
+    in_flight: BTreeMap<u64, (Place, Change)>,
     failure: Option<(Place, ClusterError)>,
 }
 
-fn locked(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
-    answers.lock().unwrap_or_else(PoisonError::into_inner)
+fn locked(outcomes: &Mutex<Outcomes>) -> MutexGuard<'_, Outcomes> {
+    outcomes.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Cluster {
-    pub(super) async fn foresee(
+    pub(super) async fn dry_run(
         &self,
         steps: Steps<'_>,
         progress: Progress,
         tally: &mut Tally,
     ) -> Result<(), ClusterError> {
         let mut changes =
-            stream::iter(steps).map(|step| async { step?.foresee(self).await }).buffer_unordered(IN_FLIGHT);
+            stream::iter(steps).map(|step| async { step?.dry_run(self).await }).buffer_unordered(IN_FLIGHT);
         while let Some(change) = changes.try_next().await? {
-            progress.one_more();
+            progress.increment();
             tally.count(change);
         }
         Ok(())
@@ -233,27 +233,27 @@ impl Cluster {
     ) -> Result<(), ClusterError> {
         let (mut batcher, progress) = (Batcher::new(self, steps, files)?, Arc::new(progress));
         let completed = Arc::clone(&progress);
-        let answers = Arc::new(Mutex::new(Answers::default()));
+        let outcomes = Arc::new(Mutex::new(Outcomes::default()));
         let (shared, options) = (
-            Arc::clone(&answers),
+            Arc::clone(&outcomes),
             PipelineOptions { refusals: Refusals::Stop, ..PipelineOptions::default() },
         );
         let mut pipeline =
             Pipeline::start_telling(&self.client.session(None)?, options, move |completion, change| {
-                let mut answers = locked(&shared);
-                let Some((place, expected)) = answers.under_way.remove(&completion.request_id) else {
+                let mut outcomes = locked(&shared);
+                let Some((place, expected)) = outcomes.in_flight.remove(&completion.request_id) else {
                     return;
                 };
-                completed.one_more();
+                completed.increment();
                 match completion.outcome {
-                    Ok(_) => answers.tally.count(change.unwrap_or(expected)),
-                    Err(error) => _ = answers.failure.get_or_insert((place, error)),
+                    Ok(_) => outcomes.tally.count(change.unwrap_or(expected)),
+                    Err(error) => _ = outcomes.failure.get_or_insert((place, error)),
                 }
             });
         let mut batched = Ok(());
         for id in 1.. {
             let step =
-                match batcher.next_single(&progress, tally, || locked(&answers).failure.is_some()).await {
+                match batcher.next_single(&progress, tally, || locked(&outcomes).failure.is_some()).await {
                     Ok(Some(step)) => step,
                     end => {
                         batched = end.map(drop);
@@ -261,25 +261,25 @@ impl Cluster {
                     }
                 };
             let (place, expected) = match step.action {
-                // Such a cluster would write a version for each node of a file that comes again.
+                // Such a cluster would write a new version of each node when a file is imported again.
                 Action::Update { is_first: true } if !self.takes_marks => {
-                    locked(&answers).tally.count(Change::Unchanged);
+                    locked(&outcomes).tally.count(Change::Unchanged);
                     continue;
                 }
                 Action::Update { .. } | Action::UpdateEdge { .. } => (step.place, Change::Changed),
                 Action::Create { .. } | Action::Connect { .. } => (step.place, Change::Created),
             };
-            locked(&answers).under_way.insert(id, (place, expected));
+            locked(&outcomes).in_flight.insert(id, (place, expected));
             if let Err(error) = pipeline.submit(step.into_job(id, self)).await {
-                locked(&answers).failure.get_or_insert((place, error));
+                locked(&outcomes).failure.get_or_insert((place, error));
             }
-            if locked(&answers).failure.is_some() {
+            if locked(&outcomes).failure.is_some() {
                 break;
             }
         }
         pipeline.finish().await?;
-        let answers = take(&mut *locked(&answers));
-        tally.add(&answers.tally);
-        answers.failure.map_or(batched, |(place, error)| Err(at(files.name(place))(error)))
+        let outcomes = take(&mut *locked(&outcomes));
+        tally.add(&outcomes.tally);
+        outcomes.failure.map_or(batched, |(place, error)| Err(at(files.name(place))(error)))
     }
 }

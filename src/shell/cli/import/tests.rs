@@ -213,7 +213,7 @@ fn a_node_called_by_its_own_cid_is_that_very_node_and_edges_may_name_cids_to_com
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_place() {
+fn errors_name_their_location() {
     let refusal =
         |bytes: &[u8]| loaded(&[("f", bytes)], &Options::default()).err().expect("it is refused").to_string();
     for (line, part) in [

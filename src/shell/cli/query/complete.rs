@@ -1,4 +1,4 @@
-//! What the tab key offers: the language's words, and the names that the graph has.
+//! Tab completion of keywords, functions and the graph's names.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,7 @@ use rustyline::{
     validate::Validator,
 };
 
-/// Keywords, and what is called like a function without being in their tables.
+/// Keywords, and function-like forms that are not in the function registry.
 const WORDS: &str = "AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS CONTAINS CREATE DATABASES DELETE DESC DETACH DISTINCT DROP \
     ELSE END ENDS EXISTS EXPLAIN FALSE FOR FOREACH IN INDEX INDEXES IS LIMIT MATCH MERGE NOT NULL ON OPTIONAL OR ORDER PROFILE \
     REMOVE REQUIRE RETURN SET SHOW SKIP STARTS THEN TRUE UNION UNIQUE UNWIND WHEN WHERE WITH XOR YIELD all( any( avg( collect( \
@@ -24,11 +24,11 @@ const WORDS: &str = "AND AS ASC BY CALL CASE CONSTRAINT CONSTRAINTS CONTAINS CRE
 
 const COMMANDS: [&str; 8] = ["begin", "commit", "exit", "help", "history", "param", "rollback", "source"];
 
-/// Statements that tell names, each with what stands before those.
+/// The statements that list names, each with the character that precedes those names.
 const NAMES: [(char, &str); 3] =
     [(':', "CALL db.labels()"), (':', "CALL db.relationshipTypes()"), ('.', "CALL db.propertyKeys()")];
 
-/// Words, each with what stands before it: a colon, a dot, a dollar sign, or else a blank. Clones know the same.
+/// The candidates, each with its preceding character: a colon, a dot, a dollar sign, or else a blank. Clones share the set.
 #[derive(Clone, Debug)]
 pub(super) struct Words(Arc<Mutex<BTreeSet<(char, String)>>>);
 
@@ -47,8 +47,8 @@ impl Words {
         parameters.keys().for_each(|name| self.add('$', name));
     }
 
-    /// Learns the graph's names.
-    pub(super) async fn ask(self, client: Client) -> Result<(), ClusterError> {
+    /// Fetches the graph's names.
+    pub(super) async fn fetch_names(self, client: Client) -> Result<(), ClusterError> {
         let mut node = client.statements().await?;
         for (mark, statement) in NAMES {
             node.run(statement, &Map::new()).await?;
@@ -64,7 +64,7 @@ impl Words {
         Ok(())
     }
 
-    /// Learns those of a statement that has worked, which is cheaper than to ask again.
+    /// Adds the names in a successful statement, which is cheaper than fetching all again.
     pub(super) fn learn(&self, statement: &str) {
         for (at, mark) in statement.char_indices().filter(|(_, mark)| matches!(mark, ':' | '.')) {
             let (before, behind) = (&statement[..at], &statement[at + 1..]);
@@ -78,7 +78,7 @@ impl Words {
     }
 
     fn add(&self, mark: char, name: &str) {
-        // What a graph holds must not steer the terminal.
+        // Data must not control the terminal.
         if !name.is_empty() && !name.contains(char::is_control) {
             let name = if name.contains(ends_word) {
                 format!("`{}`", name.replace('`', "``"))
@@ -89,7 +89,7 @@ impl Words {
         }
     }
 
-    /// Where the last word begins, and what it may become.
+    /// The start of the last word, and its completions.
     fn offer(&self, typed: &str) -> (usize, Vec<String>) {
         let before = typed.trim_end_matches(|character| !ends_word(character));
         let begun = typed[before.len()..].to_lowercase();
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_offered_depends_on_what_stands_before() {
+    fn completions_depend_on_the_preceding_character() {
         let words = Words::new(&Map::from([("rows".into(), Value::Null)]));
         words.learn("CREATE (n:Material {matter: 1.5})");
         words.add('.', "été prochain");

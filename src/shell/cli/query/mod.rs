@@ -39,7 +39,7 @@ use super::{
     output,
 };
 
-/// A statement that takes longer says now and then how far it is.
+/// The interval of a long statement's progress messages.
 const PROGRESS: Duration = Duration::from_secs(2);
 
 /// How all statements of a command are run and printed.
@@ -106,9 +106,9 @@ pub(super) async fn run(args: QueryArgs) -> Result<ExitCode, ClusterError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is a transaction in a script.
+/// The transaction boundaries of a script.
 enum Scope {
-    /// It has only this.
+    /// The script has a single item.
     Single(Item),
     /// All of it, in the database of the `:use` that it begins with.
     Whole(Option<String>),
@@ -163,7 +163,7 @@ fn further_database(text: &str) -> Option<String> {
     statement.chosen_database().filter(|name| is_further(name)).map(str::to_owned)
 }
 
-/// Prints a result as it comes.
+/// Streams a result to standard output.
 async fn print(
     node: &mut Statements,
     mut part: Part,
@@ -206,30 +206,30 @@ pub(super) async fn table(client: &Client, statement: &str) -> Result<String, Cl
     }
 }
 
-/// Says now and then how far a statement is.
+/// Reports a statement's progress periodically.
 struct Progress {
     began: Instant,
-    told: Instant,
+    reported_at: Instant,
     rows: usize,
 }
 
 impl Progress {
     fn new() -> Self {
-        Self { began: Instant::now(), told: Instant::now(), rows: 0 }
+        Self { began: Instant::now(), reported_at: Instant::now(), rows: 0 }
     }
 
     async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         loop {
-            if self.told.elapsed() >= PROGRESS {
-                self.told = Instant::now();
+            if self.reported_at.elapsed() >= PROGRESS {
+                self.reported_at = Instant::now();
                 output::message(&format!(
                     "running for {} s, {} rows so far …",
                     self.began.elapsed().as_secs(),
                     self.rows
                 ));
             }
-            if let Ok(done) = timeout_at(self.told + PROGRESS, &mut work).await {
+            if let Ok(done) = timeout_at(self.reported_at + PROGRESS, &mut work).await {
                 return done;
             }
         }

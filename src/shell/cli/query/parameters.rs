@@ -1,4 +1,4 @@
-//! What the `$names` of a statement stand for: texts, JSON, and the rows of CSV files.
+//! Statement parameters: strings, JSON, and the rows of CSV files.
 
 use std::{path::Path, sync::Arc};
 

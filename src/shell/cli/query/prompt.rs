@@ -31,7 +31,7 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
     let config = config.map_err(broken)?.build();
     let (mut editor, words) = (Editor::with_config(config).map_err(broken)?, Words::new(&shell.parameters));
     editor.set_helper(Some(words.clone()));
-    kotoba_runtime::spawn(timeout(SEARCH, words.clone().ask(client.clone())));
+    kotoba_runtime::spawn(timeout(SEARCH, words.clone().fetch_names(client.clone())));
     let mut history = HistoryFile::load(&mut editor);
     output::message(GREETING);
     let mut splitter = Splitter::default();
@@ -102,7 +102,7 @@ pub(super) async fn run(client: &Client, mut shell: Shell<'_>) -> Result<(), Clu
     Ok(())
 }
 
-/// Reads a line where waiting does not hold up the connection.
+/// Reads a line on another thread, so that waiting does not block the connection.
 async fn read(
     mut editor: Editor,
     prompt: &'static str,

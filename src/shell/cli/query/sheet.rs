@@ -16,7 +16,7 @@ const SAMPLE: usize = 50;
 /// What a file holds.
 #[derive(Debug)]
 pub(super) struct Sheet {
-    /// Maps of texts by the names in the header. What is blank is not there.
+    /// The rows, as maps from column names to strings. Blank cells are omitted.
     pub(super) rows: Vec<Value>,
     /// What was inferred, and what may be wrong with it.
     pub(super) notices: Vec<String>,
@@ -26,7 +26,7 @@ pub(super) struct Sheet {
 pub(super) fn read(text: &str) -> Result<Sheet, String> {
     let text = text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n");
     let (separator, text) = match text.as_bytes() {
-        // Excel's way to say it.
+        // Excel's `sep=` line.
         [b's', b'e', b'p', b'=', separator, b'\n', ..] => (*separator, &text[5..]),
         _ => (separator(&text), &text[..]),
     };
@@ -100,7 +100,7 @@ fn is_table(records: &[Row]) -> bool {
     2 * records.iter().filter(|record| width(record) > 1).count() > records.len()
 }
 
-/// The one that divides most lines like the first that it divides: where the comma is in numbers, it is not in the header.
+/// The separator that splits most lines like the first one that it splits. A decimal comma does not occur in the header.
 fn separator(text: &str) -> u8 {
     let fit = |separator: &u8| {
         let mut rows = Rows::new(text.as_bytes(), *separator);

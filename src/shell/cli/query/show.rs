@@ -13,14 +13,14 @@ use crate::files::formula;
 /// Rows of a table that are lined up with each other. No more than these are held.
 const TABLE_ROWS: usize = 10_000;
 
-/// Makes text of one result, part by part.
+/// Formats one result incrementally.
 pub(super) struct Printer {
     form: QueryOutput,
-    /// How many there were so far.
+    /// The rows printed so far.
     pub(super) rows: usize,
     /// What to say about the snapshot, below strong consistency.
     pub(super) freshness: Option<Freshness>,
-    /// What comes before the rows waits for the first one: a statement that fails at once prints nothing.
+    /// The header is held back until the first row, so a statement that fails at once prints nothing.
     head: String,
     table: Vec<Vec<String>>,
 }
@@ -95,7 +95,7 @@ impl Printer {
     }
 }
 
-/// What is said below a table.
+/// The footer of a table.
 pub(super) fn footer(rows: usize, summary: &v1::Summary, took: Duration) -> String {
     let mut changes: Vec<String> = summary
         .counters

@@ -6,25 +6,25 @@ use kotoba_rpc::error::ClusterError;
 
 use crate::output;
 
-/// Rows and columns where the terminal does not tell.
+/// The size to assume if the terminal reports none.
 const USUAL_SIZE: (usize, usize) = (24, 80);
 
-/// A terminal's other screen, drawn anew again and again. The terminal is as before when it is dropped.
+/// The terminal's alternate screen. Dropping it restores the normal one.
 #[derive(Debug)]
 pub(super) struct Screen(());
 
 impl Screen {
-    /// Takes the screen, where standard output is one.
+    /// Enters the alternate screen, if standard output is a terminal.
     pub(super) fn take() -> Result<Option<Self>, ClusterError> {
         if !io::stdout().is_terminal() {
             return Ok(None);
         }
-        // The other screen, without a cursor.
+        // Switches to the alternate screen and hides the cursor.
         output::write(b"\x1b[?1049h\x1b[?25l")?;
         Ok(Some(Self(())))
     }
 
-    /// How many lines of how many characters it shows now.
+    /// The current rows and columns.
     pub(super) fn size(&self) -> (usize, usize) {
         match rustix::termios::tcgetwinsize(io::stdout()) {
             Ok(size) if size.ws_row > 0 && size.ws_col > 0 => (size.ws_row.into(), size.ws_col.into()),
@@ -40,13 +40,12 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // Where the terminal is gone there is nothing to give back.
+        // There is nothing to restore if the terminal is gone.
         let _ = output::write(b"\x1b[?25h\x1b[?1049l");
     }
 }
 
-/// The bytes that draw a text over whatever is there, without a moment of emptiness. What does not fit is
-/// cut: a line that wraps would push others off the screen.
+/// The bytes that overwrite the screen without flicker. Lines are truncated, since a wrapped one would push others off the screen.
 fn frame(text: &str, (rows, columns): (usize, usize)) -> String {
     let mut frame = "\x1b[H".to_owned();
     for (at, line) in text.lines().take(rows).enumerate() {

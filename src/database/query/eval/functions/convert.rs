@@ -1,4 +1,4 @@
-//! From one type to another.
+//! Type conversion functions.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! About nodes, relationships and paths.
+//! Functions of nodes, relationships and paths.
 
 use std::sync::Arc;
 

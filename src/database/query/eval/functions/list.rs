@@ -1,4 +1,4 @@
-//! About lists.
+//! List functions.
 
 use super::{
     super::{

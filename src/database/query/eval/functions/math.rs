@@ -1,4 +1,4 @@
-//! About numbers.
+//! Mathematical functions.
 
 use std::cmp::Ordering;
 
@@ -96,7 +96,7 @@ fn fraction(env: &Environment<'_>) -> f64 {
 
 /// `round(3.14159, 2, 'HALF_UP')`. Without a mode, a tie goes up at precision 0 and otherwise away from zero.
 ///
-/// What is rounded is the number as it is written: 1.005 is a half, although the nearest float is less.
+/// The decimal representation is rounded: 1.005 is a tie, although the nearest float is less.
 fn round(arguments: &[Value]) -> Result<Value, Error> {
     let number = float("round", &arguments[0])?;
     let places = match arguments.get(1) {

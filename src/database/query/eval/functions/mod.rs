@@ -22,7 +22,7 @@ use super::{
     Environment, text,
 };
 
-/// What an argument or a result can be, as far as that is known before a statement runs: a set of types.
+/// The static type of an argument or a result, as a set of types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kind(pub(crate) u16);
 
@@ -93,7 +93,7 @@ pub struct Function {
     pub(crate) result: Kind,
     /// Whether two calls may differ.
     pub(crate) is_volatile: bool,
-    /// Whether it wants to see null. Others are null if an argument is.
+    /// Whether its body receives null arguments. Other functions return null if an argument is null.
     takes_null: bool,
     /// Whether its body accounts for its own work and memory. Others are taken to read and copy their arguments.
     is_metered: bool,

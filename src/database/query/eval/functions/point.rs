@@ -1,4 +1,4 @@
-//! About places.
+//! Spatial functions.
 
 use super::{
     super::super::{

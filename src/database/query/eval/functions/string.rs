@@ -1,4 +1,4 @@
-//! About texts, and what makes them.
+//! String functions.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! About dates, times and durations.
+//! Temporal functions.
 
 use super::{Function, Implementation, Kind, string::text};
 use crate::{Value, temporal};

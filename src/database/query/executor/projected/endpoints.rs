@@ -28,13 +28,13 @@ pub(super) fn of(input: &Batch, expand: &Expand, step: Step<'_>) -> Result<Batch
             continue;
         }
         let [source, target] = projection.relationships.ends(id);
-        let ways: &[[DenseId; 2]] = match expand.direction {
+        let orientations: &[[DenseId; 2]] = match expand.direction {
             Direction::In => &[[target, source]],
             Direction::Both if source != target => &[[source, target], [target, source]],
             Direction::Out | Direction::Both => &[[source, target]],
         };
         let fits = |known: &Option<Vec<DenseId>>, node| known.as_ref().is_none_or(|ids| ids[row] == node);
-        for [near, far] in ways.iter().copied() {
+        for [near, far] in orientations.iter().copied() {
             if fits(&from, near) && fits(&to, far) && (expand.from != expand.to || near == far) {
                 rows.push(row as u32);
                 ends[0].push(near);

@@ -1,4 +1,4 @@
-//! Tells a transaction that may write what its statement has read from the projection.
+//! Records a statement's reads of the projection in the read set of a transaction that may write.
 //!
 //! Counts, weights and pruned lists skip entities, so the reads are taken from what an operator is asked, not from what it touches.
 //! Beyond a budget, an operator's reads are widened to its labels and types.

@@ -7,7 +7,7 @@ use super::{
         entities::Detail,
         inbox::Inbox,
         traversal::{BidirectionalSearch, Neighbour},
-        var_length_expand::put_way,
+        var_length_expand::bind_steps,
     },
     Step,
     hops::Hops,
@@ -70,7 +70,7 @@ fn paths(input: &Batch, expand: &Expand, length: Length, step: Step<'_>) -> Resu
                 (node(from), Vec::from_iter(links.iter().map(hop)).into_iter().collect())
         {
             run.meter.tick(64 * links.len())?;
-            put_way(expand, start, hops, &mut values);
+            bind_steps(expand, start, hops, &mut values);
         }
         for (slot, column) in slots.iter().zip(&mut columns) {
             column.push(rows.len(), values.get(*slot).cloned().unwrap_or(Value::Null));

@@ -16,7 +16,7 @@ use crate::{
     gds::{Name, catalog::SourceKind, job::Stopwatch, named_graph::NamedGraph, resolver},
     plan::Operator,
     procedures::{
-        handler::{Answer, Call, rows},
+        handler::{CallResult, Call, rows},
         options::Options,
         values::{failed, items_of, map},
     },
@@ -37,7 +37,7 @@ pub(crate) fn is_finalizer(operator: &Operator) -> bool {
     matches!(operator, Operator::Procedure { procedure, .. } if *procedure.name == *FINALIZER)
 }
 
-pub(crate) async fn finalize(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(crate) async fn finalize(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let Value::Bytes(bytes) = &call.arguments[0] else { return rows([vec![Value::Null]]) };
     let first = decode(bytes).next().unwrap_or(Value::Null);
     let [Value::String(name), .., configuration] = items_of(&first) else {

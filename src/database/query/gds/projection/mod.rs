@@ -26,14 +26,14 @@ use crate::{
     executor::DynContext,
     plan::Operator,
     procedures::{
-        handler::{Answer, Call, Fields},
+        handler::{CallResult, Call, Fields},
         options::Options,
         values::{count, failed, text},
     },
 };
 
 /// `gds.graph.project` and `gds.graph.project.cypher`
-pub(super) async fn project(call: Call<'_>, session: &mut DynContext<'_>) -> Answer {
+pub(super) async fn project(call: Call<'_>, session: &mut DynContext<'_>) -> CallResult {
     let (name, arguments, mut stopwatch) = (call.text(0)?, &call.arguments[1..], Stopwatch::start(session)?);
     let view = resolver::reserve(name, session).await?;
     let (kind, (graph, configuration)) = match call.name().ends_with("cypher") {

@@ -1,4 +1,4 @@
-//! Decides in which order the parts of a pattern are found.
+//! Join ordering: chooses the order in which the parts of a pattern are matched.
 //!
 //! On a projection, [`search`] finds the cheapest order. On a store, which has only rough counts, the choice is greedy: the most
 //! selective node first, then from node to node. Either way a condition is checked as soon as it can be.
@@ -27,7 +27,7 @@ use super::{
     statistics::Statistics,
 };
 
-/// About how many there are of something.
+/// A cardinality estimator.
 type Estimate<'a> = &'a dyn Fn(Counted<'_>) -> Option<u64>;
 
 /// What is known of the graph that patterns are solved for.
@@ -198,7 +198,7 @@ impl<'a> Solver<'a> {
         self.check();
     }
 
-    /// Gives each node the conditions that the graph can look at by itself.
+    /// Gives each node the conditions that the graph can evaluate itself.
     fn sort_conditions(&mut self) {
         for condition in std::mem::take(&mut self.pattern.conditions) {
             if let Expr::Labels(subject, LabelExpression::Label(label)) = &condition
@@ -280,7 +280,7 @@ impl<'a> Solver<'a> {
         Expr::Speculative(condition.into(), Some(true))
     }
 
-    /// What a node must be like becomes conditions, since it is known, or found without them.
+    /// Turns a node's labels and properties into conditions, because it is already bound or was found without them.
     fn check_node(&mut self, node: usize) {
         let PatternNode { slot, labels, equal, .. } = &mut self.pattern.nodes[node];
         let slot = *slot;
@@ -382,7 +382,7 @@ impl<'a> Solver<'a> {
             .unwrap_or(u64::MAX)
     }
 
-    /// How many nodes are like this: the fewer, the smaller.
+    /// A node's selectivity class. A smaller rank means fewer nodes.
     fn rank(&self, node: usize) -> usize {
         if self.ids(node).is_some() {
             return 0;
@@ -466,7 +466,7 @@ impl<'a> Solver<'a> {
         let has_label = !self.pattern.nodes[node].labels.is_empty();
         let access = access.unwrap_or(if has_label { Access::Label } else { Access::All });
         let (mut labels, equal) = self.take_filter(node, false);
-        // The graph goes through the nodes of the first one.
+        // The graph scans the first label.
         labels.sort_by_key(|label| self.count(Counted::Nodes(label)));
         let is_constant = one_of.is_none() && equal.iter().all(|(_, value)| value.slots().is_empty());
         self.plan.push(if is_constant {
@@ -477,7 +477,7 @@ impl<'a> Solver<'a> {
         self.missing.remove(&slot);
     }
 
-    /// Where any node will do, relationships tell which have some.
+    /// If no node is restricted, a scan of relationships finds only those that have any.
     fn relationship_to_scan(&self, node: usize) -> Option<usize> {
         if self.rank(node) != 6 {
             return None;
@@ -578,7 +578,7 @@ impl<'a> Solver<'a> {
         }
     }
 
-    /// What conditions on a path say of its steps. They are checked again for the whole path.
+    /// The per-step conditions that follow from conditions on a path. They are checked again for the whole path.
     fn step_conditions(&self, relationships: Slot, route: Option<Slot>) -> Vec<StepCondition> {
         let conditions = self.pattern.conditions.iter().filter_map(|condition| {
             let Expr::Quantifier { kind, slot, list, condition } = condition else { return None };
@@ -610,8 +610,7 @@ impl<'a> Solver<'a> {
             .then_some(function.name == "nodes")
     }
 
-    /// What a node must be like, as far as it is known by now; the rest becomes conditions. `shared`: it must be the same for
-    /// all rows.
+    /// A node's filter, from the values that are bound so far; the rest become conditions. `shared`: it must be the same for all rows.
     fn take_filter(&mut self, node: usize, shared: bool) -> (Vec<Arc<str>>, Properties) {
         let PatternNode { slot, labels, equal, .. } = &mut self.pattern.nodes[node];
         let slot = *slot;
@@ -624,7 +623,7 @@ impl<'a> Solver<'a> {
         (labels, now)
     }
 
-    /// A relationship and its ends are found.
+    /// Marks a relationship and its ends as matched.
     fn arrive(&mut self, place: usize) {
         let edge = &self.pattern.relationships[place];
         self.found.insert(place);
@@ -638,14 +637,14 @@ impl<'a> Solver<'a> {
     }
 }
 
-/// The place with the lowest rank. Only between equal ones is it worth asking how many there are.
+/// The position with the lowest rank. Cardinalities are requested only to break ties.
 fn best(ranked: impl Iterator<Item = (usize, usize)>, count: impl Fn(usize) -> u64) -> Option<usize> {
     ranked.min_by(|a, b| a.0.cmp(&b.0).then_with(|| count(a.1).cmp(&count(b.1)))).map(|(_, place)| place)
 }
 
 /// A property that is in a list.
 struct OneOf {
-    /// Which of the pattern's conditions says so.
+    /// The index of the condition in the pattern.
     place: usize,
     name: Arc<str>,
     list: Expr,

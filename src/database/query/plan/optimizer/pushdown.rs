@@ -1,7 +1,7 @@
-//! Moves what follows a statement's first scan to where the nodes are.
+//! Pushes the operators after a statement's first scan down to the partitions.
 //!
-//! Filters and projections move altogether. DISTINCT, limits and aggregations are done twice: for each portion of the nodes
-//! there, and for the rows of all portions here.
+//! Filters and projections move entirely. `DISTINCT`, limits and aggregations run in two phases: a partial one for each page of nodes in
+//! the partitions, and a final one over all their rows here.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,6 @@
 //! `cargo metadata --format-version 1` as a graph: packages are nodes, dependencies edges.
 //!
-//! Kept are name, version, license and edition. Paths and source URLs say things about the machine, not
-//! about the graph, and are not even read.
+//! It keeps name, version, license and edition. Paths and source URLs describe the machine, not the graph, and are not read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What the text of a cell stands for.
+//! Parses the text of a cell into a typed value.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub(super) struct Notation {
     pub(super) date_order: Option<DateOrder>,
 }
 
-/// What a column holds.
+/// The type of a column.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::import) enum Type {
     Text,
@@ -167,7 +167,7 @@ pub(super) fn truth(text: &str) -> Option<bool> {
     ["false", "true"].iter().position(|word| word.eq_ignore_ascii_case(text)).map(|place| place == 1)
 }
 
-/// A number as programs write it, where the text is one as people do. With a zero or a plus in front it is a code.
+/// Normalizes a localized number. Text with a leading zero or plus is a code, not a number.
 pub(super) fn digits(text: &str, decimal: Decimal) -> Option<String> {
     if text.contains(|it| as_ascii(it) != it) {
         return digits(&String::from_iter(text.chars().map(as_ascii)), decimal);
@@ -219,13 +219,13 @@ fn as_ascii(character: char) -> char {
     }
 }
 
-/// A negative number as accountants write it, `(5)` or `5-`, as programs do.
+/// Normalizes the accounting forms `(5)` and `5-` of a negative number.
 pub(super) fn negative_digits(text: &str, decimal: Decimal) -> Option<String> {
     let size = text.strip_suffix('-').or_else(|| text.strip_prefix('(')?.strip_suffix(')'))?;
     digits(&format!("-{size}"), decimal)
 }
 
-/// Its system's number and its coordinates.
+/// A point's SRID and coordinates.
 pub(super) fn point(text: &str) -> Option<Value> {
     let members =
         text.trim().strip_prefix('{')?.strip_suffix('}')?.to_lowercase().replace(['"', '\'', ' '], "");

@@ -1,4 +1,4 @@
-//! Dates as people write them. The order of day and month is never guessed.
+//! Parses dates in common notations. The order of day and month is never guessed.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ const ORDERS: [DateOrder; 2] = [DateOrder::Dmy, DateOrder::Mdy];
 /// So many cells decide whether a column of texts has mostly dates.
 const SAMPLE: u64 = 1000;
 
-/// What the cells of a column are as dates.
+/// The evidence that a column holds dates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Dates {
     sampled: u64,

@@ -1,4 +1,4 @@
-//! What the words in a line of an edge list mean: by `--columns`, by a header, or by what the first lines have in common.
+//! Infers the columns of an edge list: from `--columns`, a header, or its first lines.
 
 use std::collections::BTreeSet;
 

@@ -135,7 +135,7 @@ impl Graph<'_> {
             ("data", Some(owner)) => {
                 _ = owner.data.insert(element.required("key")?.to_owned(), element.into_value());
             }
-            // What yEd shows is all that its nodes are called.
+            // yEd's display label is the only name that its nodes have.
             ("NodeLabel" | "EdgeLabel", Some(owner)) => {
                 let label = Some(element.text.trim().to_owned()).filter(|label| !label.is_empty());
                 owner.data.entry("label".to_owned()).or_insert(label);
@@ -162,10 +162,10 @@ impl Graph<'_> {
         for (id, text) in element.data.iter().chain(defaults.map(|(id, key)| (id, &key.default))) {
             let Some(text) = text else { continue };
             let is_blank = text.trim().is_empty();
-            let told = |name| self.keys.get(id).and_then(|key| key.attribute(name));
+            let key_attribute = |name| self.keys.get(id).and_then(|key| key.attribute(name));
             let holds =
-                told("attr.list").map(|_| Type::Json(None)).or_else(|| Type::named(told("attr.type")?));
-            match (told("attr.name").unwrap_or(id), is_node) {
+                key_attribute("attr.list").map(|_| Type::Json(None)).or_else(|| Type::named(key_attribute("attr.type")?));
+            match (key_attribute("attr.name").unwrap_or(id), is_node) {
                 ("labels" | "labelV", true) => listed.extend(labels(text)),
                 ("labels", false) if text.starts_with(':') => listed.extend(labels(text)),
                 (name, false)
@@ -179,7 +179,7 @@ impl Graph<'_> {
                 }
                 (name, _) if is_blank => {
                     // A named key without a type holds strings. For other types a blank means no value.
-                    let is_string = holds.map_or(told("attr.name").is_some(), |holds| holds == Type::Text);
+                    let is_string = holds.map_or(key_attribute("attr.name").is_some(), |holds| holds == Type::Text);
                     blanks.extend(is_string.then_some((name, text)));
                 }
                 (name, _) => {

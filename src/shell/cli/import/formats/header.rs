@@ -46,11 +46,11 @@ pub(super) struct Header {
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) role: Role,
-    /// Without it the cells tell.
+    /// The declared type. Without one it is inferred from the cells.
     pub(super) holds: Option<Type>,
-    /// That of its keys.
+    /// The ID space of its keys.
     pub(super) space: Option<String>,
-    /// What stands in braces: names in small letters, and values.
+    /// The options in braces, with their names in lower case.
     options: Vec<(String, String)>,
 }
 
@@ -278,7 +278,7 @@ pub(super) fn missing(first_row: &str) -> ClusterError {
     ))
 }
 
-/// Whether a row that has a cell like `ID` differs from those around it as a header does. Else that cell is Idaho.
+/// Whether a row with a cell like `ID` differs from its neighbours as a header does. Otherwise the cell is data, such as Idaho's code.
 fn stands_out(rows: &[Row], nth: usize) -> bool {
     let (above, row, below) = (&rows[..nth], &rows[nth], &rows[nth + 1..]);
     let filled = |row: &Row| row.cells.iter().filter(|cell| !cell.text.is_empty()).count();
@@ -354,7 +354,7 @@ impl Column {
         self.options.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
     }
 
-    /// One that would be left out without a word.
+    /// An option that would be silently ignored.
     fn unknown_option(&self) -> Option<&str> {
         let is_known = |name: &&str| match (*name, &self.holds) {
             ("label", _) | ("id-type", Some(_)) => matches!(self.role, Role::Key | Role::From | Role::To),

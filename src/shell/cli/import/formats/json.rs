@@ -34,7 +34,7 @@ const ENVELOPE: [&str; 9] =
 
 type Fields = Map<String, Json>;
 
-/// The list in which an object stands.
+/// The list that contains an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Listing {
     Any,
@@ -360,7 +360,7 @@ fn with_points(mut content: Content) -> Content {
     content
 }
 
-/// As `export` writes it.
+/// An object in the format of `export`.
 fn own(mut fields: Fields, number: u64, options: &Options, load: &mut Load) -> Result<(), ClusterError> {
     let content = content(&mut fields)?;
     let is_node = fields.contains_key("node");

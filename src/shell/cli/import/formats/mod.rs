@@ -1,4 +1,4 @@
-//! Telling a file's format, and what all formats have in common.
+//! Format detection, and the code that all formats share.
 
 mod apoc_times;
 pub(super) mod cargo_metadata;
@@ -44,7 +44,7 @@ use crate::{
 };
 
 const CONVERT: &str = "save it as GraphML, which Gephi and NetworkX can";
-/// Formats that are not read: ends of their names, how they begin in small letters, their name, what to do.
+/// Unsupported formats: their extensions, their signatures in lower case, their name, and advice.
 const OTHERS: [(&[&str], &[&str], &str, &str); 5] = [
     (
         &["ttl", "nt", "nq", "n3", "rdf", "owl"],
@@ -93,7 +93,7 @@ pub(super) fn read_all<S: Sink + 'static>(
     }
     load.apoc_times.check(&load.files)?;
     if load.is_empty {
-        load.tell("the files have no nodes and no edges".to_owned());
+        load.add_notice("the files have no nodes and no edges".to_owned());
     }
     Ok(load)
 }
@@ -175,7 +175,7 @@ fn format_of(head: &str, ending: &str, has_header: bool) -> Result<Format, Clust
     })
 }
 
-/// Where the columns are that mean something.
+/// The positions of the columns with a role.
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     Node { key: usize },
@@ -251,7 +251,7 @@ impl Options {
         .map(|(flag, name)| (flag, name.as_deref()))
     }
 
-    /// A flag, and the column that it names in vain.
+    /// A flag whose column no file has, and that column.
     fn unmet_column(&self) -> Option<(&'static str, &str)> {
         if let Some((name, _)) =
             self.column_types.iter().find(|(name, _)| !self.met_types.borrow().contains(name))
@@ -262,7 +262,7 @@ impl Options {
         named.find_map(|((flag, name), is_met)| Some((flag, name.filter(|_| !is_met)?)))
     }
 
-    /// What a row or an object with these names is.
+    /// Classifies a row or an object with these names as a node or an edge.
     fn shape(&self, names: &[&str]) -> Option<Shape> {
         let place = |wanted: &str| {
             let like = || names.iter().position(|name| name.eq_ignore_ascii_case(wanted));
@@ -277,7 +277,7 @@ impl Options {
         let key = find(&self.key, &["id", "key", "~id", "_id", "_key"]);
         let from = find(&self.from, &["source", "from", "src", "source_id", "from_id", "~from", "_from"]);
         let to = find(&self.to, &["target", "to", "dst", "dest", "target_id", "to_id", "~to", "_to"]);
-        // What is named on the command line comes before what is usual.
+        // Flags take precedence over the usual column names.
         let is_node = key.is_some() && self.key.is_some() && self.from.is_none();
         match from.zip(to) {
             Some((from, to)) if !is_node => {

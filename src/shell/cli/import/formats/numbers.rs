@@ -1,4 +1,4 @@
-//! What the cells of a column are as numbers, with each decimal sign, and which of them could be read in two ways.
+//! Infers whether a column holds numbers under each decimal separator, and finds the ambiguous cells.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Type inference: what all cells of a column can be. Where two readings give different data, the user decides.
+//! Type inference over all cells of a column. If two readings give different data, the user decides.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ const WORDS_MAX: usize = 3;
 /// The missing-value marks that are no word of any language.
 const PROGRAM_MARKS: [&str; 4] = ["\\N", "NULL", "<NA>", "#N/A"];
 
-/// A line, and a cell in it or what is said about one.
+/// A line number, and a cell or a message about it.
 pub(super) type Example = (u64, String);
 
 #[derive(Clone, Debug, Default)]

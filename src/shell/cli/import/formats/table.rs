@@ -183,7 +183,7 @@ fn survey(
     let mut findings =
         Findings { surveys: vec![Survey::default(); header.columns.len()], ..Findings::default() };
     each_row(source, header, options, &mut |row, verdict| {
-        load.surveyed.one_more();
+        load.surveyed.increment();
         match &verdict {
             Verdict::Skipped(_) => return Ok(()),
             Verdict::Short if !load.has_rejects() => {

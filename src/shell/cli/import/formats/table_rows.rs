@@ -1,4 +1,4 @@
-//! What each row is to its table: data, a title, a repeated header, totals, a note, or damaged.
+//! Classifies the rows of a table: data, a title, a repeated header, totals, a note, or damaged.
 
 use kotoba_files::quoting::Quoting;
 use kotoba_rpc::error::ClusterError;
@@ -20,7 +20,7 @@ pub(super) enum Source<'s> {
     Sheet(&'s mut Spool<(u64, Vec<Cell>)>),
 }
 
-/// What a row is to its table.
+/// The class of a row.
 pub(super) enum Verdict {
     Data,
     /// It has fewer cells than the header.

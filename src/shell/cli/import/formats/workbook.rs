@@ -185,7 +185,7 @@ fn spool(
         if line != row.0 && !row.1.is_empty() {
             rows.push(&row)?;
             row.1.clear();
-            load.surveyed.one_more();
+            load.surveyed.increment();
         }
         row.0 = line;
         row.1.resize(row.1.len().max(column + 1), Cell::default());

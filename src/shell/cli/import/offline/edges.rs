@@ -129,7 +129,7 @@ impl Edges {
                 dangling.note(occurrence.place, content.to);
             }
             edges.advance().map_err(unsortable)?;
-            progress.one_more();
+            progress.increment();
         }
         Ok((count - dangling.count, dangling))
     }
@@ -150,7 +150,7 @@ impl Edges {
                 None => dangling.note(occurrence.place, content.from),
             }
             edges.advance().map_err(unsortable)?;
-            progress.one_more();
+            progress.increment();
         }
         drop(edges);
         by_target.finish().map_err(unsortable)

@@ -107,7 +107,7 @@ fn import(
     let Some(unfinished) = unfinished else { return Ok(report) };
 
     let progress = Progress::new("partitions", partitions.into());
-    let written = writer.finish(&|| progress.one_more())?;
+    let written = writer.finish(&|| progress.increment())?;
     // Such edges differ only in whether they name a node by key or by CID.
     report.edges.created -= written.duplicates;
     report.edges.unchanged = written.duplicates;

@@ -21,12 +21,12 @@ use crate::{
 /// Slots of the cache that spares an edge list most repeats of its nodes.
 const RECENT_NAMES: usize = if cfg!(test) { 4 } else { 1 << 20 };
 
-/// Why a name means a node, the strongest reason first.
+/// Why a name resolves to a node, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// A file has the node.
     Declared,
-    /// An edge brings it along.
+    /// Only an edge names it.
     Implied,
     /// The name is the CID of a declared node.
     Alias,
@@ -109,7 +109,7 @@ impl Nodes {
                 Some(_) => conflict = Some((place, name.to_owned())),
             }
             nodes.advance().map_err(unsortable)?;
-            progress.one_more();
+            progress.increment();
         }
         match conflict {
             Some((place, name)) => Err(at(files.name(place))(duplicate_key(&name))),
